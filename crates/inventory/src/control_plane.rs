@@ -44,6 +44,9 @@ pub struct ControlPlaneFacts {
     pub unready_workers: Vec<NodeName>,
     /// The Nodes that the cluster file does not name.
     pub undeclared_nodes: Vec<ListedNode>,
+    /// The nodes on which a proxy that `apply` has installed does not run, each with these units.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped_proxies: Vec<(NodeName, Vec<String>)>,
     /// What the probes through the API have shown; `None` if it could not be read.
     pub behaviour: Option<Behaviour>,
     /// What could not be read, one line each.

@@ -222,6 +222,8 @@ finding_ids! {
     KubeProxy "kube-proxy" Kubernetes Notice;
     /// A node's front end does not work, or has only one apiserver.
     FrontEnd "front-end" Kubernetes Notice;
+    /// A proxy that `apply` has installed for clients outside the cluster does not run.
+    ProxyStopped "proxy-stopped" Kubernetes Warning;
     /// The endpoint's name does not resolve on a node.
     EndpointUnresolved "endpoint-unresolved" Kubernetes Notice;
     /// An apiserver's certificate lacks a name by which clients reach it.

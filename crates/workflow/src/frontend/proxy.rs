@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{parallel_map, stat, systemd};
@@ -143,6 +144,21 @@ fn ensure_free(from: &Node, outside: SocketAddr) -> Result<(), ObserveError> {
 pub(crate) fn plan_removal(node: &Node) -> Result<Vec<Action>, ObserveError> {
     let removals = KINDS.into_iter().map(|kind| remove(node, kind));
     Ok(removals.collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Returns the units of the proxies that are installed on a node, but don't run.
+pub(crate) fn stopped_units(node: &Node) -> Result<Vec<String>, FileError> {
+    let mut stopped = Vec::new();
+    if !systemd::is_controllable(&node.host)? {
+        return Ok(stopped);
+    }
+    for kind in KINDS {
+        let unit = unit_name(kind);
+        if stat::exists(node.path(unit_path(kind)))? && !systemd::is_active(&node.host, &unit)? {
+            stopped.push(unit);
+        }
+    }
+    Ok(stopped)
 }
 
 fn plan_node(spec: &Cluster, member: &MemberSpec) -> Result<ProxyPlan, ObserveError> {

@@ -81,6 +81,7 @@ pub fn evaluate(
         status: ControlPlaneStatus::default(),
     };
     evaluation.expiry();
+    evaluation.proxies();
     if let [only] = facts.masters.as_slice() {
         let message = format!("{} runs the only apiserver", only.name);
         evaluation.add(
@@ -164,6 +165,17 @@ impl Evaluation<'_> {
         let fix = "add each under members:, with its address, ssh: and roles: [worker]";
         let finding = Finding::new(FindingId::NodeNotInFile, message).with_danger(danger);
         self.status.notes.push(finding.with_fix(fix));
+    }
+
+    fn proxies(&mut self) {
+        for (name, units) in &self.facts.stopped_proxies {
+            let message = format!(
+                "{name} can't serve clients outside the cluster, because it does not run {}",
+                units.join(" and ")
+            );
+            let finding = Finding::new(FindingId::ProxyStopped, message);
+            self.status.problems.push(finding.with_fix("etcdha apply"));
+        }
     }
 
     fn expiry(&mut self) {

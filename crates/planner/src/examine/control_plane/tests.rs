@@ -442,3 +442,21 @@ fn a_node_that_the_cluster_file_lacks_is_named_with_any_number_of_masters() {
         assert!(notes[0].message.contains("w9"), "{notes:?}");
     }
 }
+
+#[test]
+fn a_stopped_proxy_is_a_problem_also_with_a_single_master() {
+    for masters in [1, 3] {
+        let status = changed(|case| {
+            case.facts.masters.truncate(masters);
+            let units = vec!["etcdha-haproxy.service".to_owned()];
+            case.facts.stopped_proxies = vec![("m1".parse().unwrap(), units)];
+        });
+        let expected = "m1 can't serve clients outside the cluster, because it does not run \
+                        etcdha-haproxy.service";
+        let [problem] = &status.problems[..] else {
+            panic!("{status:?}");
+        };
+        assert_eq!(problem.id.to_string(), "proxy-stopped");
+        assert_eq!(problem.message, expected);
+    }
+}

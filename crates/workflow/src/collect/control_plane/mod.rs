@@ -33,6 +33,7 @@ use super::Collector;
 use crate::Cluster;
 use crate::apiserver::api::Api;
 use crate::frontend::files::{HEALTH, config_path, installed_addresses};
+use crate::frontend::proxy::stopped_units;
 use crate::hosts::files::kubeconfig_server;
 use crate::hosts::identity;
 
@@ -103,6 +104,7 @@ async fn observe(
         .iter()
         .map(|(member, row)| master(spec, member, row, apiservers))
         .collect();
+    add_stopped_proxies(spec, &mut facts);
     // With one master the answer is known, and no worker needs a login for it.
     if masters.len() > 1 {
         let nodes = log_in(spec, &mut facts);
@@ -243,6 +245,25 @@ fn log_in(spec: &Cluster, facts: &mut ControlPlaneFacts) -> Vec<Node> {
         }
     }
     nodes
+}
+
+/// Asks the hosts of the proxies for clients outside the cluster. A host that can't be used is
+/// reported by the other checks.
+fn add_stopped_proxies(spec: &Cluster, facts: &mut ControlPlaneFacts) {
+    if spec.frontend.proxy.program.is_none() {
+        return;
+    }
+    let asked = parallel_map(spec.proxy_nodes(), |member| {
+        identity::ensure(spec, [member]).ok()?;
+        Some((&member.name, stopped_units(&spec.node(member))))
+    });
+    for (name, stopped) in asked.into_iter().flatten() {
+        match stopped {
+            Ok(units) if units.is_empty() => {}
+            Ok(units) => facts.stopped_proxies.push((name.clone(), units)),
+            Err(error) => add_unchecked(facts, &format!("the proxies of {name}: {error}")),
+        }
+    }
 }
 
 fn add_unchecked(facts: &mut ControlPlaneFacts, why: &str) {
