@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_planner::commands::release::needs_snapshot;
 use etcdha_workflow::snapshot::save::SaveRequest;
 
 use crate::cli::change::Change;
 use crate::cli::error::CliError;
 use crate::cli::output::Output;
+use crate::cli::recipients::from_flags;
 use crate::cli::snapshot::save_unreported;
 
 #[derive(Args, Debug)]
@@ -24,6 +26,14 @@ pub(in crate::cli) struct SnapshotFirst {
         help_heading = "Behaviour"
     )]
     snapshot_dir: PathBuf,
+
+    /// Encrypt that snapshot to this age recipient (age1…), which is public; may be repeated
+    #[arg(long, value_name = "AGE1…", help_heading = "Behaviour")]
+    recipient: Vec<Recipient>,
+
+    /// Encrypt that snapshot to the age recipients in this file, one per line
+    #[arg(long, value_name = "FILE", help_heading = "Behaviour")]
+    recipients_file: Option<PathBuf>,
 }
 
 impl SnapshotFirst {
@@ -36,13 +46,29 @@ impl SnapshotFirst {
             .is_some_and(|it| needs_snapshot(&it.plan));
         let is_due = needs_snapshot(&change.plan) && !is_saved;
         if is_due {
-            let place = std::path::absolute(&self.snapshot_dir)?;
-            change
-                .plan
-                .notes
-                .push(format!("First a snapshot is saved in {}.", place.display()));
+            change.plan.notes.push(self.announcement()?);
         }
         Ok(is_due)
+    }
+
+    fn recipients(&self) -> Result<Vec<Recipient>, CliError> {
+        from_flags(&self.recipient, self.recipients_file.as_deref())
+    }
+
+    fn announcement(&self) -> Result<String, CliError> {
+        let place = std::path::absolute(&self.snapshot_dir)?;
+        let place = place.display();
+        Ok(if self.recipients()?.is_empty() {
+            format!("First a snapshot is saved in {place}. To encrypt it, add --recipient.")
+        } else {
+            format!("First an encrypted snapshot is saved in {place}.")
+        })
+    }
+
+    fn request(&self, cluster: &str) -> Result<SaveRequest, CliError> {
+        let mut request = SaveRequest::plain(self.snapshot_dir.join(""), cluster);
+        request.encoding.recipients = self.recipients()?;
+        Ok(request)
     }
 
     pub(in crate::cli) async fn save(
@@ -51,10 +77,40 @@ impl SnapshotFirst {
         access: &ClusterAccess,
         output: &Output,
     ) -> Result<(), CliError> {
-        let request = SaveRequest::plain(self.snapshot_dir.join(""), cluster);
+        let request = self.request(cluster)?;
         let saved = Box::pin(save_unreported(&request, access, output)).await;
         let saved = saved.map_err(|error| error.detail("the cluster was not changed"))?;
         output.note(format!("Snapshot: {}", saved.location));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_snapshot_before_an_upgrade_is_encrypted_to_the_recipients() {
+        let recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+        let mut flags = SnapshotFirst {
+            snapshot_dir: "/backups".into(),
+            recipient: Vec::new(),
+            recipients_file: None,
+        };
+        assert!(flags.request("a").unwrap().encoding.recipients.is_empty());
+        flags.recipient.push(recipient.parse().unwrap());
+        assert_eq!(
+            flags.request("a").unwrap().encoding.recipients,
+            flags.recipient
+        );
+        assert!(
+            flags
+                .announcement()
+                .unwrap()
+                .contains("an encrypted snapshot")
+        );
+        // The plan is announced before the question, so a wrong file is found before any change.
+        flags.recipients_file = Some("/none/recipients".into());
+        assert!(flags.announcement().is_err());
     }
 }

@@ -84,13 +84,14 @@ async fn upgrade_from_3_4(later: &[PathBuf]) {
     // The last member can't start, gets both of its files back, and the others follow it.
     etcdha(hosts, 0, "member move-leader e1 --yes");
     shell(hosts.host("e1"), "chmod 700 /opt/etcd-*");
+    let encrypt = "--recipient age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
     let stopped = etcdha(
         hosts,
         4,
-        &format!("upgrade {first} --wait 20s --snapshot-dir before --yes"),
+        &format!("upgrade {first} --wait 20s --snapshot-dir before {encrypt} --yes"),
     );
     assert_has(&stopped, "restart of e1 is the point of no return");
-    assert_has(&etcdha(hosts, 0, "snapshot list before"), ".db");
+    assert_has(&etcdha(hosts, 0, "snapshot list before"), ".db.age");
     etcdha(hosts, 0, &format!("downgrade {old} --yes"));
     assert_runs(hosts, &old);
     shell(hosts.host("e1"), "chmod 755 /opt/etcd-*");
