@@ -41,6 +41,16 @@ pub enum ProfileError {
         /// The names that exist.
         known: Vec<String>,
     },
+    /// A kind of certificate has no profile, and none serves all kinds.
+    #[error("{file} has no profile {wanted:?}; it has {}: copy one of them under that name", list(.known))]
+    NoneForKind {
+        /// The configuration's file.
+        file: String,
+        /// The name of the kind's profile.
+        wanted: &'static str,
+        /// The names that exist.
+        known: Vec<String>,
+    },
     /// The profile uses an unsupported feature.
     #[error("profile {profile:?} can't be used: {finding}")]
     Refused {
@@ -144,22 +154,32 @@ impl SigningConfig {
     ///
     /// [catch-all profile]: SigningConfig::catch_all_profile
     pub fn profile_for(&self, kind: CertificateKind) -> Result<Profile, ProfileError> {
-        self.profile(self.catch_all_profile().unwrap_or(kind.profile()))
+        let wanted = kind.profile();
+        match self.profile(self.catch_all_profile().unwrap_or(wanted)) {
+            Err(ProfileError::Unknown { file, known, .. }) => Err(ProfileError::NoneForKind {
+                file,
+                wanted,
+                known,
+            }),
+            found => found,
+        }
     }
 
-    /// Returns the name of the file's only profile, unless a certificate kind uses that name. Many
-    /// guides sign everything with one profile named after the cluster. Others, such as etcd's own
-    /// example, only have `default`.
+    /// Returns the profile that issues every certificate, if the file has none that is named after
+    /// a kind: its only one, or else the one named `etcd`. Many guides sign everything with one
+    /// profile named after the cluster. Others, such as etcd's own example, only have `default`.
     pub fn catch_all_profile(&self) -> Option<&str> {
-        let only = match self.profiles.as_slice() {
-            [] => return Some("default"),
-            [only] => only,
-            _ => return None,
+        let is_of_kind = |name| {
+            CertificateKind::ALL
+                .iter()
+                .any(|kind| kind.profile() == name)
         };
-        let name = only.profile.name.as_str();
-        let uses_name = |kind: CertificateKind| kind.profile() == name;
-        let is_unused = !CertificateKind::ALL.into_iter().any(uses_name);
-        is_unused.then_some(name)
+        match self.profiles.as_slice() {
+            [] => Some("default"),
+            _ if self.names().any(is_of_kind) => None,
+            [only] => Some(&only.profile.name),
+            _ => self.names().find(|name| *name == "etcd"),
+        }
     }
 
     /// Overrides the lifetime of every profile.
@@ -325,7 +345,12 @@ mod tests {
         let error = error.profile_for(CertificateKind::Peer).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "c.json has no profile \"peer\"; it has a, b"
+            "c.json has no profile \"peer\"; it has a, b: copy one of them under that name"
+        );
+        let config = parse(&beside.replace("\"b\"", "\"etcd\"")).unwrap().value;
+        assert_eq!(
+            config.profile_for(CertificateKind::Peer).unwrap().name,
+            "etcd"
         );
     }
 

@@ -66,8 +66,8 @@ const BUILT_IN: [(&str, &str); 6] = [
 /// Returns a template's file names in order of precedence. The first is also the built-in name.
 fn names_of(kind: CertificateKind) -> &'static [&'static str] {
     match kind {
-        CertificateKind::Server => &["server-csr.json", "server.json"],
-        CertificateKind::Peer => &["peer-csr.json", "peer.json", "member.json"],
+        CertificateKind::Server => &["server-csr.json", "server.json", "etcd-csr.json"],
+        CertificateKind::Peer => &["peer-csr.json", "peer.json", "member.json", "etcd-csr.json"],
         CertificateKind::HealthcheckClient => &[
             "healthcheck-client-csr.json",
             "client-csr.json",
@@ -193,10 +193,14 @@ impl Source<'_> {
         names.find(|name| self.own.contains_key(*name))
     }
 
-    /// Warns if the file's only profile issues every certificate.
+    /// Warns if one profile issues every certificate.
     fn only_profile(&self, config: &SigningConfig) -> Option<TemplateFinding> {
         let name = config.catch_all_profile()?;
-        let note = format!("{name:?} issues every certificate, as the file has no other profile");
+        let note = if config.names().count() > 1 {
+            format!("{name:?} issues every certificate, as the file has no server, peer or client")
+        } else {
+            format!("{name:?} issues every certificate, as the file has no other profile")
+        };
         Some(TemplateFinding {
             file: format!("{}/{}", self.directory, self.own_name(CONFIG_NAMES)?),
             line: 1,
@@ -314,6 +318,16 @@ mod tests {
                 .common_name
                 .is_none()
         );
+    }
+
+    #[test]
+    fn one_request_for_etcd_serves_servers_and_peers() {
+        let request = r#"{"CN": "etcd", "key": {"algo": "rsa", "size": 2048}}"#;
+        let set = parse(&[("etcd-csr.json", request)]).unwrap().value;
+        for kind in CertificateKind::ALL {
+            let is_used = set.leaf(kind).subject.common_name.as_deref() == Some("etcd");
+            assert_eq!(is_used, kind.is_dialled());
+        }
     }
 
     #[test]
