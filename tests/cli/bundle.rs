@@ -138,3 +138,15 @@ fn an_encrypted_bundle_opens_with_its_key_alone() {
     );
     expect(0, sandbox.run(&format!("{inspect} --identity own")));
 }
+
+#[test]
+fn an_archive_of_packages_is_not_called_a_damaged_bundle() {
+    let sandbox = Sandbox::new();
+    sandbox.file("packages.json", "{}");
+    shell(&sandbox, "tar czf packages.tar.gz packages.json");
+    refused(
+        &sandbox,
+        "bundle inspect packages.tar.gz",
+        "it is an archive of packages",
+    );
+}

@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 
 const API_VERSION: &str = "etcdha.dev/v1";
 const KIND: &str = "Bundle";
-const INDEX: &str = "bundle.json";
+pub(crate) const INDEX: &str = "bundle.json";
 
 /// The files for one node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -208,6 +208,16 @@ impl Index {
         missing.map_or(Ok(()), |name| Err(PackagesError::Incomplete(name)))
     }
 
+    /// Checks an entry before it is read, so that one of another size does not fill the disk.
+    pub(super) fn verify_header(&self, name: &str, size: u64) -> Result<(), PackagesError> {
+        let why = match self.entries().find(|(entry, _)| entry.name == name) {
+            Some((listed, _)) if listed.size == size => return Ok(()),
+            Some((listed, _)) => format!("has {size} bytes, expected {}", listed.size),
+            None => format!("is not listed in {INDEX}, or appears twice"),
+        };
+        Err(PackagesError::entry(name, why))
+    }
+
     /// Checks that exactly the listed entries were found.
     ///
     /// # Errors

@@ -20,7 +20,7 @@ pub use contents::{Contents, Digesting};
 pub use elf::{ELF_HEADER_BYTES, architecture};
 pub use image::{image_name, image_names};
 pub use index::{Entry, ImageArchive, Index, PackageFile, Place};
-pub use read::read;
+pub use read::{looks_like_packages, read};
 pub use write::write;
 
 /// The name of the index.
@@ -41,6 +41,9 @@ pub enum PackagesError {
     /// A program or unit is missing without which no node runs.
     #[error("it has no {0}")]
     Incomplete(&'static str),
+    /// It is the other kind of archive that etcdha makes.
+    #[error("it is a node's bundle, not an archive of packages")]
+    Bundle,
     /// The output can't be written.
     #[error(transparent)]
     Write(io::Error),

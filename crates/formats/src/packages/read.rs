@@ -31,7 +31,7 @@ pub fn read(
         inner: MultiGzDecoder::new(BufReader::with_capacity(BUFFER_BYTES, input)),
         allowed: &allowed,
     });
-    let (mut index, mut found) = (None, Vec::new());
+    let (mut index, mut found) = (None::<Index>, Vec::new());
     for entry in archive.entries().map_err(Damaged)? {
         let entry = entry.map_err(Damaged)?;
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
@@ -43,6 +43,9 @@ pub fn read(
         if !kind.is_file() {
             return Err(PackagesError::entry(name, "is not a regular file"));
         }
+        if name == crate::bundle::INDEX {
+            return Err(PackagesError::Bundle);
+        }
         allowed.set(entry.size());
         match Place::of(name)? {
             Place::Index if index.is_none() => index = Some(Index::decode(entry)?),
@@ -50,7 +53,12 @@ pub fn read(
                 let why = format!("follows {MAX_ENTRIES} entries, which is the limit");
                 return Err(PackagesError::entry(name, why));
             }
-            _ => found.push(copy(entry, name, spool)?),
+            _ => {
+                if let Some(index) = &index {
+                    index.verify_header(name, entry.size())?;
+                }
+                found.push(copy(entry, name, spool)?);
+            }
         }
         allowed.set(MAX_HEADER_BYTES);
     }
@@ -59,6 +67,18 @@ pub fn read(
     let index = index.ok_or_else(|| PackagesError::entry(INDEX, "is missing"))?;
     index.verify(&found)?;
     Ok((index, found))
+}
+
+/// True if `start`, the first bytes of a file, has an entry that only packages have.
+pub fn looks_like_packages(start: &[u8]) -> bool {
+    const MAX_SEARCHED_BYTES: u64 = 16 << 20;
+    let mut archive = Archive::new(MultiGzDecoder::new(start).take(MAX_SEARCHED_BYTES));
+    let entries = archive.entries().into_iter().flatten();
+    entries.map_while(Result::ok).any(|entry| {
+        let name = entry.path_bytes();
+        let name = name.strip_prefix(b"./").unwrap_or(&name);
+        name == INDEX.as_bytes() || name.starts_with(b"images/")
+    })
 }
 
 /// Unlike `io::copy`, this tells a damaged archive from a full disk.

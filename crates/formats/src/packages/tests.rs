@@ -113,6 +113,41 @@ fn entries_must_match_the_index() {
 }
 
 #[test]
+fn an_entry_of_another_size_is_refused_before_it_is_read() {
+    let index = regular(INDEX, index_of(&["x"; 4]).encode().unwrap());
+    for name in ["files/usr/bin/kubeadm", "files/usr/bin/unlisted"] {
+        let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+        packed
+            .write_all(&tar_of(&[index.clone(), regular(name, "long")]))
+            .unwrap();
+        let mut spool = Vec::new();
+        let error = read(packed.finish().unwrap().as_slice(), &mut spool).unwrap_err();
+        assert!(
+            error.to_string().contains(name) && spool.is_empty(),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn packages_and_bundles_are_told_apart() {
+    let packages = encode(&["x"; 4]);
+    assert!(looks_like_packages(&packages[..packages.len() - 10]));
+    let bundle = crate::bundle::Bundle {
+        cluster: "prod".into(),
+        node: "m2".parse().unwrap(),
+        files: Vec::new(),
+        next: Vec::new(),
+    };
+    let bundle = bundle.encode().unwrap();
+    assert!(!looks_like_packages(&bundle));
+    assert!(matches!(
+        read(bundle.as_slice(), &mut Vec::new()),
+        Err(PackagesError::Bundle)
+    ));
+}
+
+#[test]
 fn an_index_must_be_installable() {
     let text = String::from_utf8(index_of(&["x"; 4]).encode().unwrap()).unwrap();
     for (from, to, expected) in [

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::bundle::{Bundle, MAX_BYTES};
+use etcdha_formats::packages::looks_like_packages;
 use etcdha_formats::snapshot::packing::{Identities, Layer, decrypt, recognise};
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, Sha256, hex};
@@ -45,15 +46,7 @@ pub fn open(
             fix,
         )
     };
-    let mut bytes = Zeroizing::new(Vec::new());
-    let read = files::open_regular(path)?
-        .take(MAX_BYTES + 1)
-        .read_to_end(&mut bytes);
-    read.map_err(|source| FileError {
-        action: "read",
-        path: path.to_owned(),
-        source,
-    })?;
+    let mut bytes = read_start(path)?;
     if bytes.len() as u64 > MAX_BYTES {
         return Err(damaged(&format!(
             "a bundle has at most {}",
@@ -116,6 +109,28 @@ pub fn open(
         spec: spec.into(),
         member,
     })
+}
+
+/// Reads one byte more than a bundle may have, and refuses the archive of `node packages`.
+fn read_start(path: &Path) -> Result<Zeroizing<Vec<u8>>, BundlingError> {
+    let mut bytes = Zeroizing::new(Vec::new());
+    let read = files::open_regular(path)?
+        .take(MAX_BYTES + 1)
+        .read_to_end(&mut bytes);
+    read.map_err(|source| FileError {
+        action: "read",
+        path: path.to_owned(),
+        source,
+    })?;
+    if looks_like_packages(&bytes) {
+        let what = format!(
+            "{}: it is an archive of packages, not a node's bundle",
+            path.display()
+        );
+        let fix = "pass it to etcdha apply with --packages, or make a bundle: etcdha bundle create";
+        return Err(Refusal::new(RefusalId::BundleDamaged, what, fix).into());
+    }
+    Ok(bytes)
 }
 
 /// Returns the paths of all bundle files other than etcd's certificates and keys.

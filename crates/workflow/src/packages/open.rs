@@ -117,6 +117,11 @@ pub(super) fn refusal(source: impl AsRef<Path>, error: &PackagesError, fix: &str
         PackagesError::Incomplete(_) => {
             Refusal::new(RefusalId::PackagesIncomplete, what, "add it there")
         }
+        PackagesError::Bundle => {
+            let fix =
+                "a bundle is for etcdha bundle apply; make packages with etcdha node packages";
+            Refusal::new(RefusalId::PackagesDamaged, what, fix)
+        }
         _ => Refusal::new(RefusalId::PackagesDamaged, what, fix),
     }
 }
