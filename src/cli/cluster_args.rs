@@ -233,7 +233,11 @@ impl ClusterArgs {
     pub(super) fn apply_to(&self, mut spec: ClusterSpec) -> Result<ClusterSpec, String> {
         set(&mut spec.name, self.name.clone());
         self.apply_topology(&mut spec);
+        let has_default_image = spec.etcd.image == spec.default_etcd_image();
         self.apply_etcd(&mut spec.etcd);
+        if has_default_image && self.etcd_image.is_none() {
+            spec.etcd.image = spec.default_etcd_image();
+        }
         self.pki.apply_to(&mut spec.pki);
         for flag in &self.member {
             flag.apply_to(&mut spec);

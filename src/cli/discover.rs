@@ -16,7 +16,7 @@ use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::connect_hosts;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
-use crate::cli::init::{host_error, overrides, paths_for, write};
+use crate::cli::init::{WriteOptions, host_error, overrides, paths_for, write};
 use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
@@ -123,13 +123,12 @@ pub(super) fn read(
         .ok()
         .filter(|_| all_members && args.root.is_empty());
     let directory = file.parent().unwrap_or(Path::new("")).to_owned();
-    let code = write(
-        file,
-        spec,
-        Some(reading),
-        (args.force, args.dry_run),
-        output,
-    )?;
+    let options = WriteOptions {
+        is_short: true,
+        force: args.force,
+        dry_run: args.dry_run,
+    };
+    let code = write(file, spec, Some(reading), options, output)?;
     let Some(mut spec) = written else {
         return Ok(code);
     };

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
-use etcdha_model::{CheckedSpec, ClusterSpec, RefusalId, ServiceSpec, counted};
+use etcdha_model::{CheckedSpec, ClusterSpec, EtcdSpec, RefusalId, Role, ServiceSpec, counted};
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
     Contradiction, HostReading, InitError, Overrides, read_host, write_cluster_file,
@@ -60,6 +60,17 @@ struct InitReport {
     host: Option<HostReading>,
 }
 
+/// How the file is written.
+#[derive(Clone, Copy)]
+pub(super) struct WriteOptions {
+    /// Defaults and their explanations are left out.
+    pub(super) is_short: bool,
+    /// An existing file is overwritten.
+    pub(super) force: bool,
+    /// Nothing is written.
+    pub(super) dry_run: bool,
+}
+
 impl Report for InitReport {
     const KIND: &'static str = "ClusterFile";
 
@@ -93,6 +104,14 @@ impl Report for InitReport {
         }
         page.line(wrote_line(&self.file, &self.checked.spec));
         let spec = &self.checked.spec;
+        if let Some(next) = self
+            .host
+            .as_ref()
+            .and_then(|host| how_to_add(&host.spec, spec))
+        {
+            page.hint(format!("Next: {next}"));
+            return;
+        }
         let is_for_apply =
             spec.kubernetes.version.is_some() && spec.members.iter().all(|it| it.ssh.is_some());
         let next = match spec.all_but_workers().count() {
@@ -103,6 +122,33 @@ impl Report for InitReport {
         };
         page.hint(format!("Next: {next}"));
     }
+}
+
+/// Says how to add the members that were named by flags and are not in the cluster that was found.
+fn how_to_add(found: &ClusterSpec, spec: &ClusterSpec) -> Option<String> {
+    let new = Vec::from_iter(
+        spec.all_but_workers()
+            .filter(|it| found.member(&it.name).is_none()),
+    );
+    if new.is_empty() {
+        return None;
+    }
+    // Only `apply` makes a host a master, and it can't run kubeadm below a mounted root.
+    let has_master = new.iter().any(|it| it.roles.contains(&Role::ControlPlane));
+    let is_for_apply = has_master
+        && spec.kubernetes.version.is_some()
+        && spec.members.iter().all(|it| it.root.is_none());
+    let command = if is_for_apply {
+        "etcdha apply"
+    } else {
+        "etcdha member add"
+    };
+    let names = Vec::from_iter(new.iter().map(|it| it.name.as_str())).join(", ");
+    Some(if new.iter().all(|it| it.is_elsewhere()) {
+        format!("to add {names}: {command}")
+    } else {
+        format!("to add {names}, set ssh: for each under members:, then {command}")
+    })
 }
 
 fn read_line(host: &HostReading) -> String {
@@ -199,7 +245,12 @@ pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcom
         Some(host) => cluster.apply_to(host.spec.clone()),
         None => cluster.to_spec(),
     };
-    write(file, spec, host, (args.force, args.dry_run), output)
+    let options = WriteOptions {
+        is_short: false,
+        force: args.force,
+        dry_run: args.dry_run,
+    };
+    write(file, spec, host, options, output)
 }
 
 /// Collects the flags that override what is read from the hosts.
@@ -223,20 +274,33 @@ pub(super) fn overrides(cluster: &ClusterArgs) -> Overrides {
     }
 }
 
-/// Validates a cluster, writes its file and prints notes and warnings. `force` overwrites an
-/// existing file; `dry_run` writes nothing.
+/// Validates a cluster, writes its file and prints notes and warnings.
 pub(super) fn write(
     file: PathBuf,
     spec: Result<ClusterSpec, String>,
     host: Option<HostReading>,
-    (force, dry_run): (bool, bool),
+    WriteOptions {
+        is_short,
+        force,
+        dry_run,
+    }: WriteOptions,
     output: &Output,
 ) -> Outcome {
     let mut spec = spec.map_err(CliError::usage)?;
     ssh::complete_destinations(&mut spec);
+    // Services have no image, so none was found that the file would have to name.
+    if spec.etcd.image == EtcdSpec::default_image(&spec.etcd.version)
+        && !spec.etcd_members().any(|it| spec.is_static_pod(it))
+    {
+        spec.etcd.image = spec.default_etcd_image();
+    }
     let checked = spec.checked();
     let checked = checked.map_err(|error| spec_error(None, &error))?;
-    let content = checked.spec.render();
+    let content = if is_short {
+        checked.spec.render_short()
+    } else {
+        checked.spec.render()
+    };
     if !dry_run {
         write_cluster_file(&file, &content, force)?.map_err(CliError::refusal)?;
     }

@@ -78,6 +78,62 @@ fn what_kubeadm_cannot_express_is_a_usage_error() {
     insta::assert_snapshot!(outputs.join("\n"));
 }
 
+const OWN_FILE: &str = "\
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+imageRepository: mirror.test/k8s
+apiServer: {extraArgs: [{name: audit-log-maxage, value: '30'}]}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+nodeRegistration: {criSocket: 'unix:///own.sock'}
+";
+
+#[test]
+fn the_users_own_configuration_is_part_of_what_is_rendered() {
+    let sandbox = Sandbox::new();
+    sandbox.file(
+        "etcdha.yaml",
+        &format!("{THREE}kubeadm: {{config: own.yaml}}\n"),
+    );
+    expect(2, sandbox.run("render kubeadm"));
+    sandbox.file("own.yaml", OWN_FILE);
+    insta::assert_snapshot!(sandbox.run("render kubeadm").all());
+    let printed = |line| expect(0, sandbox.run(line)).stdout;
+    assert!(!printed("render kubeadm --kind cluster").contains("InitConfiguration"));
+    assert!(printed("render kubeadm --kind join --node m2").contains("own.sock"));
+    expect(2, sandbox.run("render kubeadm --api v1beta3"));
+    let pod = printed("render static-pod m1");
+    assert!(pod.contains("mirror.test/k8s/etcd:3.5.24-0"), "{pod}");
+    let pod = printed("render static-pod m1 --etcd-version 3.5.21");
+    assert!(pod.contains("mirror.test/k8s/etcd:3.5.21-0"), "{pod}");
+}
+
+#[test]
+fn lint_reads_the_files_that_the_cluster_file_names() {
+    let sandbox = Sandbox::new();
+    let files = "kubeadm: {config: own.yaml}\naddons: [missing.yaml, large.yaml]\n";
+    let flag = "apiserver: {extraArgs: [{name: audit-log-maxage, value: '7'}]}\n";
+    let head = THREE.replace("frontend: {vip: 10.0.0.100}\n", flag);
+    sandbox.file("etcdha.yaml", &format!("{head}{files}"));
+    let (value, aliases) = ("x".repeat(500_000), "*a,".repeat(20_000));
+    sandbox.file(
+        "large.yaml",
+        &format!("apiVersion: v1\nkind: A\na: &a {value}\nb: [{aliases}]\n"),
+    );
+    let mut outputs = vec![sandbox.run("lint etcdha.yaml").all()];
+    sandbox.file(
+        "own.yaml",
+        &OWN_FILE.replace("apiServer:", "etcd: {local: {dataDir: /data}}\napiServer:"),
+    );
+    sandbox.file(
+        "etcdha.yaml",
+        &format!("{head}kubeadm: {{config: own.yaml}}\n"),
+    );
+    outputs.push(sandbox.run("lint etcdha.yaml").all());
+    insta::assert_snapshot!(outputs.join("\n"));
+}
+
 /// A host below `name`, kubeadm's files with these replacements.
 fn host(sandbox: &Sandbox, name: &str, changes: &[(&str, &str)]) {
     for (file, text) in [("etcd", ETCD), ("kube-apiserver", APISERVER)] {
@@ -102,6 +158,25 @@ fn hosts_become_one_cluster_file() {
     assert_eq!(spec["kubernetes"]["version"], "v1.20.2");
     let again = sandbox.run("kubeadm discover --root m1 --root m2");
     assert_eq!(again.code, 3, "{}", again.all());
+}
+
+#[test]
+fn a_discovered_file_is_short_and_the_next_command_adds_the_new_members() {
+    let sandbox = Sandbox::new();
+    host(&sandbox, "m1", &[]);
+    let discover = "discover --root m1 --member m2=10.0.0.12 --force";
+    let said = expect(0, sandbox.run(&format!("{discover} --member-root m2=m2"))).stdout;
+    assert!(
+        said.ends_with("Next: to add m2: etcdha member add\n"),
+        "{said}"
+    );
+    let said = expect(0, sandbox.run(discover)).stdout;
+    assert!(
+        said.contains("Next: to add m2, set ssh: for each"),
+        "{said}"
+    );
+    insta::assert_snapshot!(sandbox.read("etcdha.yaml"));
+    expect(0, sandbox.run("lint etcdha.yaml"));
 }
 
 #[test]

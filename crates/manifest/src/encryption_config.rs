@@ -47,8 +47,10 @@ const MAX_NODES: usize = 100_000;
 impl EncryptionConfig {
     /// Parses the text of the file, which is YAML or JSON.
     pub fn parse(text: &str) -> Result<Self, EncryptionConfigError> {
-        let tree =
-            yaml::parse(text).map_err(|error| EncryptionConfigError::Syntax(error.at.line))?;
+        let tree = yaml::parse(text).map_err(|error| match error.problem {
+            yaml::YamlProblem::AliasesTooLarge { .. } => EncryptionConfigError::TooLarge,
+            _ => EncryptionConfigError::Syntax(error.at.line),
+        })?;
         if tree.expanded_size() > MAX_NODES {
             return Err(EncryptionConfigError::TooLarge);
         }

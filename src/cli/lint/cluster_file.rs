@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_model::{ClusterSpec, Diagnostic, Severity, counted};
+use etcdha_model::{ClusterSpec, Diagnostic, MemberSpec, Severity, counted};
 use etcdha_workflow::config::file::{ClusterFileError, load_cluster_file, release_diagnostics};
+use etcdha_workflow::config::named_files::named_file_diagnostics;
 use etcdha_workflow::frontend;
 use serde::Serialize;
 
@@ -105,6 +106,12 @@ fn summary(spec: &ClusterSpec) -> String {
     )
 }
 
+/// True for a node's copy of the cluster file. In bundles of earlier releases, it still names files
+/// that are only on the operator's machine.
+fn is_from_bundle(spec: &ClusterSpec) -> bool {
+    spec.pki.dir == spec.pki.host_dir && !spec.members.iter().any(MemberSpec::is_elsewhere)
+}
+
 /// A file that is not a valid cluster file may be a front end's.
 fn check_either_kind(path: &Path) -> Result<ConfigCheck, CliError> {
     let (summary, diagnostics) = match frontend::local::load(Some(path)) {
@@ -134,7 +141,11 @@ pub(super) fn check(named: Option<&Path>) -> Result<ConfigCheck, CliError> {
     Ok(match load_cluster_file(named) {
         Ok(Some(file)) => {
             let mut diagnostics = release_diagnostics(&file.checked.spec);
-            let spec = diagnostics.is_empty().then_some(file.checked.spec);
+            if !is_from_bundle(&file.checked.spec) {
+                diagnostics.extend(named_file_diagnostics(&file.checked.spec));
+            }
+            let is_valid = diagnostics.iter().all(|it| it.severity != Severity::Error);
+            let spec = is_valid.then_some(file.checked.spec);
             diagnostics.extend(file.checked.warnings);
             ConfigCheck {
                 path: file.path,

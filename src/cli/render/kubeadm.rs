@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use etcdha_manifest::kubeadm::KubeadmApi;
-use etcdha_model::NodeName;
+use etcdha_manifest::kubeadm::{KubeadmApi, objects};
+use etcdha_model::{NodeName, without_secret};
 use etcdha_workflow::kubeadm::config::{
-    KubeadmConfigError, KubeadmKind, KubeadmRequest, RenderedKubeadm, render_kubeadm_config,
+    KubeadmConfigError, KubeadmKind, KubeadmRequest, RenderedKubeadm, render_with_user_config,
     store_kubeadm_config,
 };
 use serde::Serialize;
@@ -17,7 +17,7 @@ use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report};
+use crate::cli::output::{Output, Page, Report, sanitize};
 use crate::cli::session::Session;
 
 /// Print a configuration file for kubeadm
@@ -122,7 +122,10 @@ pub(in crate::cli) fn run(args: &ConfigArgs, session: &Session, output: &Output)
         api: args.api.map(Into::into),
         node: args.node.as_ref(),
     };
-    let rendered = render_kubeadm_config(&request).map_err(|error| config_error(&error))?;
+    let rendered = render_with_user_config(&request).map_err(|error| config_error(&error))?;
+    for note in &rendered.notes {
+        output.warn(sanitize(&without_secret(note)));
+    }
     if let Some(path) = args.out.as_ref().filter(|path| !is_stdout(path)) {
         store_kubeadm_config(path, &rendered.text, args.force)?.map_err(CliError::refusal)?;
         output.note(format!("Wrote {}.", path.display()));
@@ -140,9 +143,9 @@ pub(in crate::cli) fn run(args: &ConfigArgs, session: &Session, output: &Output)
 }
 
 fn documents(text: &str) -> Result<Vec<serde_json::Value>, CliError> {
-    let documents = text.split("---\n").map(serde_saphyr::from_str);
-    let documents: Result<Vec<serde_json::Value>, _> = documents.collect();
-    documents.map_err(|error| CliError::failed("write the file as JSON").detail(error.to_string()))
+    let failed = |why| CliError::failed("write the file as JSON").detail(why);
+    let objects = objects(text.as_bytes()).map_err(failed)?;
+    Ok(objects.into_iter().map(|(_, object)| object).collect())
 }
 
 fn config_error(error: &KubeadmConfigError) -> CliError {
@@ -153,7 +156,7 @@ fn config_error(error: &KubeadmConfigError) -> CliError {
     };
     match error {
         KubeadmConfigError::Format(error) => usage.fix(error.fix()),
-        KubeadmConfigError::Etcd(_) => usage,
+        KubeadmConfigError::Etcd(_) | KubeadmConfigError::UserConfig { .. } => usage,
         KubeadmConfigError::NoSuchNode { name, known } => {
             usage.found(name.as_str()).expected(one_of(known))
         }

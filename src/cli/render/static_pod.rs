@@ -70,7 +70,8 @@ fn as_json(text: &str) -> Result<String, CliError> {
     let failed = |error: &dyn std::error::Error| {
         CliError::failed("write the manifest as JSON").detail(error.to_string())
     };
-    let pod: serde_json::Value = serde_saphyr::from_str(text).map_err(|error| failed(&error))?;
+    let pod: serde_json::Value =
+        etcdha_model::yaml::from_str(text).map_err(|error| failed(&error))?;
     let json = serde_json::to_string_pretty(&pod).map_err(|error| failed(&error))?;
     Ok(json + "\n")
 }

@@ -35,10 +35,9 @@ fn stored_text(masters: &Masters) -> String {
 fn declare_quota_and_endpoint(masters: &Masters) {
     masters.run_expecting(0, &["kubeadm", "discover", "m1"]);
     let found = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
-    let file = found
-        .replace("# quotaBackendBytes: 8Gi", "quotaBackendBytes: 4Gi")
-        .replace("# vip: 169.254.247.1", "vip: 10.0.0.100");
+    let file = found.replace("\netcd:\n", "\netcd:\n  quotaBackendBytes: 4Gi\n");
     assert_ne!(file, found);
+    let file = file + "frontend: {vip: 10.0.0.100}\n";
     masters.operator().write("etcdha.yaml", &file).unwrap();
 }
 

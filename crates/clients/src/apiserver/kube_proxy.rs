@@ -122,7 +122,7 @@ impl KubeProxy {
             bind_address: Option<String>,
             metrics_bind_address: Option<String>,
         }
-        let config: Config = serde_saphyr::from_str(config).unwrap_or_default();
+        let config: Config = etcdha_model::yaml::from_str(config).unwrap_or_default();
         let text = config.metrics_bind_address.unwrap_or_default();
         let is_ipv6 = config
             .bind_address

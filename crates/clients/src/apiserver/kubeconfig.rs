@@ -96,12 +96,8 @@ impl Kubeconfig {
     /// # Errors
     /// `KubeconfigError`.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, KubeconfigError> {
-        let document: Document = serde_saphyr::from_str(text).map_err(|error| {
-            // The rest of the library's text repeats lines of the file, which may hold a key.
-            let text = error.to_string();
-            let text = text.lines().next().unwrap_or_default().to_owned();
-            KubeconfigError::Unreadable(text)
-        })?;
+        let document: Document = etcdha_model::yaml::from_str(text)
+            .map_err(|error| KubeconfigError::Unreadable(error.to_string()))?;
         let missing = |what: String| KubeconfigError::Missing(what);
         let current = document
             .current_context

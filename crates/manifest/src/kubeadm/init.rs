@@ -1,30 +1,15 @@
-//! The configuration for `kubeadm init`: the user's own, with the cluster file's fields added.
-//!
-//! Invariant: neither file silently overrides the other. A field that they set differently is an
-//! error, unless the cluster file only has its default there.
+//! The configuration with which `apply` runs `kubeadm init`, and its phases on a new master.
 
 use std::net::SocketAddr;
 
-use etcdha_model::{ClusterSpec, NetworkingSpec};
+use etcdha_model::ClusterSpec;
 use serde_json::{Value, json};
 
+use super::combine::{Combined, combine};
 use super::etcd::split_image;
 use super::merge::{api_of, flags};
-use super::user_config::{CLUSTER, INIT};
+use super::user_config::INIT;
 use super::{ClusterConfiguration, KubeadmApi, UserConfig};
-
-/// The lists that [`ClusterConfiguration::merge`] joins.
-const LISTS: [&str; 4] = ["certSANs", "extraArgs", "serverCertSANs", "peerCertSANs"];
-
-/// What only the cluster file may say, because etcdha writes the members' manifests and the
-/// endpoint's name.
-const OWN_FIELDS: [&str; 5] = [
-    "/controlPlaneEndpoint",
-    "/etcd/external",
-    "/etcd/local",
-    "/etcd/local/extraArgs",
-    "/etcd/local/extraEnvs",
-];
 
 /// The documents for the first master.
 #[derive(Clone)]
@@ -39,33 +24,14 @@ impl InitConfig {
     /// Adds `rendered`, the cluster file as [`super::KubeadmFile::Init`], to the user's file.
     ///
     /// # Errors
-    /// The field in which they disagree.
+    /// One line for each field in which they disagree.
     pub fn new(user: &UserConfig, rendered: &str, spec: &ClusterSpec) -> Result<Self, String> {
-        let mut own = UserConfig::parse(rendered.as_bytes())?;
-        let users = user.document(CLUSTER).cloned().unwrap_or_default();
-        let mut merged = user.documents.clone();
-        for document in &mut own.documents {
-            if document["kind"] == CLUSTER {
-                drop_defaults(document, &users, spec);
-                ensure_own_fields(document, &users)?;
-            }
-            if merged.iter().all(|it| it["kind"] != document["kind"]) {
-                merged.push(json!({"kind": document["kind"]}));
-            }
-            let same_kind = merged
-                .iter_mut()
-                .filter(|it| it["kind"] == document["kind"]);
-            for target in same_kind {
-                fill(target, document, "")?;
-            }
-        }
-        let mut take = |kind| merged.extract_if(.., |it| it["kind"] == kind).next();
-        let (mut init, cluster) = take(INIT)
-            .zip(take(CLUSTER))
-            .ok_or("a document is missing")?;
-        let mut cluster = ClusterConfiguration::of(cluster);
-        let desired = own.document(CLUSTER).cloned().unwrap_or_default();
-        cluster.merge_fields(&ClusterConfiguration::of(desired))?;
+        let Combined {
+            cluster,
+            init,
+            components,
+        } = combine(user, rendered, spec)?;
+        let mut init = init.ok_or("a document is missing")?;
         // The checks have run before anything was changed, and etcdha writes etcd's manifest.
         let skipped = init["skipPhases"].as_array().into_iter().flatten().cloned();
         init["skipPhases"] = skipped.chain(["preflight".into(), "etcd".into()]).collect();
@@ -74,12 +40,10 @@ impl InitConfig {
             init["bootstrapTokens"] = json!([{"ttl": "1s"}]);
         }
         set_node_address(&mut init);
-        let is_component = |kind: &str| kind.starts_with("Kube");
-        merged.retain(|it| it["kind"].as_str().is_some_and(is_component));
         Ok(Self {
             cluster,
             init,
-            components: merged,
+            components,
         })
     }
 
@@ -166,67 +130,6 @@ fn file<'a>(documents: impl Iterator<Item = &'a Value>) -> String {
     Vec::from_iter(documents.map(|document| format!("{document}\n"))).join("---\n")
 }
 
-/// Lets the user's file decide where the cluster file has only a default.
-fn drop_defaults(own: &mut Value, users: &Value, spec: &ClusterSpec) {
-    let (declared, default) = (&spec.networking, NetworkingSpec::default());
-    let has_default_subnet = declared.service_subnet == default.service_subnet;
-    for (at, is_default) in [
-        ("/clusterName", true),
-        (
-            "/networking/dnsDomain",
-            declared.dns_domain == default.dns_domain,
-        ),
-        ("/networking/serviceSubnet", has_default_subnet),
-    ] {
-        if is_default && let Some((own, users)) = own.pointer_mut(at).zip(users.pointer(at)) {
-            *own = users.clone();
-        }
-    }
-}
-
-fn ensure_own_fields(own: &Value, users: &Value) -> Result<(), String> {
-    let is_extra = |at: &&&str| {
-        let is_list = at.starts_with("/etcd/local/");
-        users.pointer(at).is_some() && (is_list || own.pointer(at).is_none())
-    };
-    OWN_FIELDS.iter().find(is_extra).map_or(Ok(()), |at| {
-        let name = at[1..].replace('/', ".");
-        Err(format!("{name} is set, and belongs in the cluster file"))
-    })
-}
-
-/// Adds the fields of `own` that `target` lacks, except for the lists that are joined later.
-fn fill(target: &mut Value, own: &Value, path: &str) -> Result<(), String> {
-    match (&mut *target, own) {
-        (Value::Null | Value::Object(_), Value::Object(fields)) => {
-            if target.is_null() {
-                *target = json!({});
-            }
-            let mut single = fields
-                .iter()
-                .filter(|(name, _)| !LISTS.contains(&name.as_str()));
-            single.try_for_each(|(name, value)| {
-                fill(&mut target[name], value, &format!("{path}.{name}"))
-            })
-        }
-        (Value::Null, _) => {
-            *target = own.clone();
-            Ok(())
-        }
-        (found, _) if is_same(found, own) => Ok(()),
-        (found, _) => Err(format!(
-            "{} is {found}, and the cluster file makes it {own}",
-            path.trim_start_matches('.')
-        )),
-    }
-}
-
-/// kubeadm takes a release with and without its `v`.
-fn is_same(one: &Value, other: &Value) -> bool {
-    let release = |it: &Value| it.as_str()?.parse::<etcdha_model::KubernetesVersion>().ok();
-    one == other || (release(one).is_some() && release(one) == release(other))
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -238,7 +141,8 @@ mod tests {
 
     const SPEC: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
         etcd: {version: 3.6.5}\nkubernetes: {version: v1.34.3}\npki: {leafValidity: 5y}\n\
-        apiserver: {controlPlaneEndpoint: 'api:6443'}\nmembers: [{name: m1, address: 10.0.0.11}]\n";
+        apiserver: {controlPlaneEndpoint: 'api:6443', extraArgs: [{name: v, value: '7'}]}\n\
+        members: [{name: m1, address: 10.0.0.11}]\n";
     const HEAD: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
 
     fn init(user: &str) -> Result<InitConfig, String> {
@@ -288,7 +192,7 @@ mod tests {
         for (rest, expected) in [
             (
                 "ClusterConfiguration\ncontrolPlaneEndpoint: b:1",
-                "is \"b:1\", and the cluster",
+                "is \"b:1\", but etcdha uses \"api:6443\"",
             ),
             (
                 "ClusterConfiguration\netcd: {external: {}}",
@@ -317,6 +221,38 @@ mod tests {
             assert!(error.contains(expected), "{error}");
         }
         assert_eq!(init("# nothing").unwrap_err(), "it is empty");
+    }
+
+    #[test]
+    fn every_conflict_is_reported_with_the_key_of_the_cluster_file() {
+        let user = format!(
+            "{HEAD}ClusterConfiguration\nkubernetesVersion: stable-1.33\n\
+             etcd: {{local: {{dataDir: /data/etcd, imageRepository: r}}}}\n\
+             apiServer: {{extraArgs: [{{name: v, value: '30'}}]}}\n"
+        );
+        let error = init(&user).unwrap_err();
+        assert_eq!(error.lines().count(), 4, "{error}");
+        for expected in [
+            "--v has another",
+            "set kubernetes.version",
+            "set etcd.dataDir",
+            "set etcd.image",
+        ] {
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn equal_flags_and_a_label_that_includes_the_release_are_no_conflicts() {
+        for label in ["stable", "stable-1", "stable-1.34"] {
+            let user = format!(
+                "{HEAD}ClusterConfiguration\nkubernetesVersion: {label}\n\
+                 apiServer: {{extraArgs: [{{name: v, value: '7'}}]}}\n"
+            );
+            let cluster = init(&user).unwrap().cluster;
+            assert_eq!(cluster.version().unwrap().to_string(), "v1.34.3");
+            assert_eq!(cluster.skipped.len(), 1);
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Reads the server and the certificates of a kubeconfig. Nothing else is parsed, because the file
 //! contains a private key.
 
-use etcdha_model::Endpoint;
+use etcdha_model::{Endpoint, decode_text, yaml};
 use serde::Deserialize;
 
 /// Why a kubeconfig has no usable server. Never quotes the file, which contains a private key.
@@ -98,8 +98,7 @@ pub fn with_server(kubeconfig: &str, server: &Endpoint) -> Result<String, Kubeco
 /// # Errors
 /// It is not a kubeconfig.
 pub fn embedded_certificates(kubeconfig: &[u8]) -> Result<Vec<String>, KubeconfigServerError> {
-    let document: Document =
-        serde_saphyr::from_slice(kubeconfig).map_err(|_| KubeconfigServerError::Unreadable)?;
+    let document = parse(kubeconfig)?;
     let authorities = document
         .clusters
         .into_iter()
@@ -115,9 +114,13 @@ pub fn embedded_certificates(kubeconfig: &[u8]) -> Result<Vec<String>, Kubeconfi
         .collect())
 }
 
+fn parse(kubeconfig: &[u8]) -> Result<Document, KubeconfigServerError> {
+    let text = decode_text(kubeconfig).map_err(|_| KubeconfigServerError::Unreadable)?;
+    yaml::from_str(&text).map_err(|_| KubeconfigServerError::Unreadable)
+}
+
 fn server_text(kubeconfig: &[u8]) -> Result<String, KubeconfigServerError> {
-    let read = serde_saphyr::from_slice::<Document>(kubeconfig);
-    let document = read.map_err(|_| KubeconfigServerError::Unreadable)?;
+    let document = parse(kubeconfig)?;
     let contexts = document.contexts.into_iter().flatten();
     let wanted = contexts
         .filter(|named| named.name == document.current_context)

@@ -310,7 +310,7 @@ pub(super) fn flags(value: Option<&Value>) -> Option<Vec<(String, String)>> {
     }
 }
 
-fn values(flags: &[(String, String)], name: &str) -> Vec<String> {
+pub(super) fn values(flags: &[(String, String)], name: &str) -> Vec<String> {
     let named = flags.iter().filter(|(other, _)| other == name);
     named.map(|(_, value)| value.clone()).collect()
 }

@@ -10,6 +10,7 @@
 mod api;
 mod args;
 mod cluster;
+mod combine;
 pub mod component;
 mod error;
 mod etcd;
@@ -35,7 +36,7 @@ pub use join::{JoinConfig, JoiningNode, render_join};
 pub use kubeconfig::{KubeconfigServerError, embedded_certificates, server_of, with_server};
 pub use kubelet::KubeletConfiguration;
 pub use merge::ClusterConfiguration;
-pub use user_config::{UserConfig, objects};
+pub use user_config::{UserConfig, check_objects, objects};
 
 use crate::yaml::{Yaml, write};
 

@@ -1,16 +1,14 @@
 //! Reads the user's own files: a configuration of kubeadm, and the manifests of add-ons.
 
-use etcdha_model::yaml::{self, YamlProblem};
-use etcdha_model::{KubernetesVersion, decode_text};
+use etcdha_model::{KubernetesVersion, decode_text, yaml};
 use serde_json::{Value, json};
 
 use super::KubeadmApi;
 use super::merge::api_of;
-use crate::yaml::to_value;
 
 pub(super) const INIT: &str = "InitConfiguration";
 pub(super) const CLUSTER: &str = "ClusterConfiguration";
-const JOIN: &str = "JoinConfiguration";
+pub(super) const JOIN: &str = "JoinConfiguration";
 
 const KINDS: [&str; 7] = [
     INIT,
@@ -51,40 +49,45 @@ impl std::fmt::Debug for UserConfig {
 /// # Errors
 /// Where the file is not YAML or JSON, or has something else than objects. No value is quoted.
 pub fn objects(bytes: &[u8]) -> Result<Vec<(usize, Value)>, String> {
-    let text = decode_text(bytes).map_err(|error| error.to_string())?;
-    // In YAML, a line that starts like this ends a document wherever it is.
-    let mut parts = vec![(1, String::new())];
-    for (number, line) in (1..).zip(text.split_inclusive('\n')) {
-        let rest = line.strip_prefix("---");
-        if rest.is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace)) {
-            parts.push((number, String::new()));
-        }
-        if let Some((_, part)) = parts.last_mut() {
-            part.push_str(line);
-        }
-    }
     let mut objects = Vec::new();
-    for (start, part) in parts {
-        let tree = match yaml::parse(&part) {
-            Ok(tree) => tree,
-            Err(error) if error.problem == YamlProblem::Empty => continue,
-            Err(error) => {
-                let line = start + error.at.line.saturating_sub(1);
-                return Err(format!("line {line}: {}", error.problem));
-            }
-        };
-        match to_value(&tree) {
-            Ok(Value::Null) => {}
+    for_each_object(bytes, |line, object| {
+        objects.push((line, object));
+        Ok(())
+    })?;
+    Ok(objects)
+}
+
+/// Checks a file as [`objects`] does, with only one object in memory at a time.
+///
+/// # Errors
+/// As [`objects`].
+pub fn check_objects(bytes: &[u8]) -> Result<(), String> {
+    for_each_object(bytes, |_, _| Ok(()))
+}
+
+fn for_each_object(
+    bytes: &[u8],
+    mut visit: impl FnMut(usize, Value) -> Result<(), String>,
+) -> Result<(), String> {
+    let text = decode_text(bytes).map_err(|error| error.to_string())?;
+    let mut is_empty = true;
+    for document in yaml::documents(&text) {
+        let (line, tree) =
+            document.map_err(|error| format!("line {}: {}", error.at.line, error.problem))?;
+        let visited = match yaml::to_value(&tree) {
             Ok(object) if object["apiVersion"].is_string() && object["kind"].is_string() => {
-                objects.push((start, object));
+                visit(line, object)
             }
-            _ => return Err(format!("line {start}: expected apiVersion and kind")),
-        }
+            Ok(_) => Err("expected apiVersion and kind".to_owned()),
+            Err(error) => Err(error.problem.to_string()),
+        };
+        visited.map_err(|why| format!("line {line}: {why}"))?;
+        is_empty = false;
     }
-    if objects.is_empty() {
+    if is_empty {
         return Err("it is empty".to_owned());
     }
-    Ok(objects)
+    Ok(())
 }
 
 impl UserConfig {
@@ -94,11 +97,10 @@ impl UserConfig {
     /// Where it is not a configuration of kubeadm.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let mut config = Self::default();
-        for (line, mut document) in objects(bytes)? {
+        for_each_object(bytes, |_, mut document| {
             drop_nulls(&mut document);
-            let added = config.add(document);
-            added.map_err(|why| format!("line {line}: {why}"))?;
-        }
+            config.add(document)
+        })?;
         Ok(config)
     }
 
@@ -135,6 +137,18 @@ impl UserConfig {
             .as_str()?
             .parse()
             .ok()
+    }
+
+    /// The repository that it names for Kubernetes' images.
+    pub fn image_repository(&self) -> Option<&str> {
+        let repository = self.document(CLUSTER)?["imageRepository"].as_str();
+        repository.filter(|it| !it.is_empty())
+    }
+
+    /// The repository that it names for etcd's image alone.
+    pub fn etcd_image_repository(&self) -> Option<&str> {
+        let repository = self.document(CLUSTER)?["etcd"]["local"]["imageRepository"].as_str();
+        repository.filter(|it| !it.is_empty())
     }
 
     /// The directory on each joining host that has the user's own patches for kubeadm.

@@ -2,12 +2,10 @@
 
 mod parse;
 mod quote;
-mod value;
 mod write;
 
 pub use etcdha_model::Position;
 pub(crate) use etcdha_model::yaml::{Entry, NodeId, NodeKind, Scalar, Style, Tree};
-pub(crate) use parse::parse;
+pub(crate) use parse::{parse, to_value};
 pub(crate) use quote::quote_like;
-pub(crate) use value::to_value;
 pub(crate) use write::{Yaml, write, write_block, write_flow};

@@ -3,36 +3,17 @@
 
 use std::borrow::Cow;
 
-use etcdha_model::yaml::{self, LineIndex, Position, Tree, YamlError, YamlProblem};
+use etcdha_model::yaml::{self, LineIndex, Tree, YamlError, YamlProblem};
 use etcdha_model::{InvalidText, decode_text};
 
 use crate::ManifestError;
-
-/// The kubelet reads no more of a manifest than this (`maxConfigLength` in its file source).
-const MAX_BYTES: usize = 10 * 1024 * 1024;
 
 /// Parses one document.
 ///
 /// # Errors
 /// The bytes are not text, not YAML, or not exactly one document.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Tree, ManifestError> {
-    if bytes.len() > MAX_BYTES {
-        let found = format!("a file of {} bytes", bytes.len());
-        let at = Position { line: 1, column: 1 };
-        return Err(ManifestError::new(
-            at,
-            found,
-            "at most 10 MiB, as the kubelet does",
-        ));
-    }
     let tree = yaml::parse(&text(bytes)?).map_err(describe)?;
-    if tree.expanded_size() > MAX_BYTES {
-        let (at, found) = (
-            tree.position(tree.root()),
-            "aliases that expand to more than 10 MiB",
-        );
-        return Err(ManifestError::new(at, found, "fewer aliases"));
-    }
     match tree.first_tag() {
         Some((at, tag)) => Err(ManifestError::new(
             at,
@@ -43,6 +24,14 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Tree, ManifestError> {
     }
 }
 
+/// Converts the tree to a value, to compare what a file meant before and after an edit.
+///
+/// # Errors
+/// Aliases make the document unreasonably large.
+pub(crate) fn to_value(tree: &Tree) -> Result<serde_json::Value, ManifestError> {
+    yaml::to_value(tree).map_err(describe)
+}
+
 fn describe(YamlError { at, problem }: YamlError) -> ManifestError {
     let expected = match problem {
         YamlProblem::Syntax(_) => "YAML or JSON",
@@ -50,6 +39,9 @@ fn describe(YamlError { at, problem }: YamlError) -> ManifestError {
         YamlProblem::SecondDocument => "one: the kubelet reads the first document of a file only",
         YamlProblem::KeyNotScalar => "a field's name",
         YamlProblem::DuplicateKey { .. } => "each key once",
+        YamlProblem::TooLarge { .. } => "at most that, as the kubelet does",
+        YamlProblem::AliasesTooLarge { .. } => "fewer aliases",
+        YamlProblem::TooManyValues => "a smaller document",
     };
     ManifestError::new(at, problem.to_string(), expected)
 }

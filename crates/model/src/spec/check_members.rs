@@ -1,5 +1,6 @@
 //! Validates the members: names, addresses, roles and count.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::check::{Violation, certificate_name};
@@ -45,15 +46,12 @@ struct Unique {
 }
 
 fn duplicates(spec: &ClusterSpec) -> Vec<Violation> {
-    let mut seen: Vec<Unique> = Vec::new();
-    let mut found = Vec::new();
-    for unique in unique_values(spec) {
-        let first = seen
-            .iter()
-            .find(|other| other.what == unique.what && other.value == unique.value);
-        match first {
-            Some(first) => found.push(duplicate(spec, first, &unique)),
-            None => seen.push(unique),
+    let values = unique_values(spec);
+    let (mut seen, mut found) = (BTreeMap::new(), Vec::new());
+    for unique in &values {
+        let first = *seen.entry((unique.what, &unique.value)).or_insert(unique);
+        if first.path != unique.path {
+            found.push(duplicate(spec, first, unique));
         }
     }
     found
@@ -254,12 +252,20 @@ fn etcd_names(spec: &ClusterSpec) -> Vec<Violation> {
         let all = spec.members.iter().enumerate();
         all.filter(|(_, member)| member.roles.contains(&Role::Etcd))
     };
+    let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (index, member) in members() {
+        by_name
+            .entry(member.etcd_name())
+            .or_default()
+            .push((index, member));
+    }
     let mut found = Vec::new();
     for (index, member) in members().filter(|(_, member)| member.etcd_name.is_some()) {
         // If both set `etcdName`, report only the second.
-        let same_name = members().find(|(other, same_name)| {
+        let mut namesakes = by_name.get(member.etcd_name()).into_iter().flatten();
+        let same_name = namesakes.find(|(other, same_name)| {
             let is_reported_later = same_name.etcd_name.is_some() && *other > index;
-            *other != index && !is_reported_later && same_name.etcd_name() == member.etcd_name()
+            *other != index && !is_reported_later
         });
         if let Some((other, same_name)) = same_name {
             let (name, owner) = (&member.name, &same_name.name);

@@ -254,6 +254,17 @@ impl ClusterSpec {
         }
     }
 
+    /// The image of etcd if the file names none. As with kubeadm, it is in the same repository as
+    /// Kubernetes' own images.
+    pub fn default_etcd_image(&self) -> String {
+        let repository = self.kubernetes.image_repository.as_deref();
+        // An invalid repository is reported once, under its own key.
+        match repository.filter(|it| !it.contains(char::is_whitespace)) {
+            Some(repository) => EtcdSpec::image_in(repository, &self.etcd.version),
+            None => EtcdSpec::default_image(&self.etcd.version),
+        }
+    }
+
     /// Returns the spec as a complete, serializable cluster file.
     pub fn document(&self) -> impl Serialize {
         Document {

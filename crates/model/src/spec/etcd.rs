@@ -10,7 +10,7 @@ use crate::{ClientUrl, EtcdUrl, EtcdVersion, Host, PeerUrl};
 const DEFAULT_VERSION: (u64, u64, u64) = (3, 5, 24);
 
 /// The repository of kubeadm's etcd image.
-const IMAGE_REPOSITORY: &str = "registry.k8s.io/etcd";
+const IMAGE_REPOSITORY: &str = "registry.k8s.io";
 
 /// Settings shared by all etcd members.
 #[derive(Clone, Debug, PartialEq, Serialize, schemars::JsonSchema)]
@@ -23,7 +23,7 @@ pub struct EtcdSpec {
         regex(pattern = r"^v?3\.([4-9]|[1-9][0-9])\.[0-9]+(-[0-9]+)?$")
     )]
     pub version: EtcdVersion,
-    /// Image of the static pod. Default: registry.k8s.io/etcd with the version as its tag.
+    /// Image of the static pod. Default: that of this version in Kubernetes' image repository.
     #[schemars(with = "Option<String>")]
     pub image: String,
     /// Data directory on each host.
@@ -182,7 +182,12 @@ impl EtcdSpec {
 
     /// The image kubeadm uses for a release.
     pub fn default_image(version: &EtcdVersion) -> String {
-        format!("{IMAGE_REPOSITORY}:{version}-0")
+        Self::image_in(IMAGE_REPOSITORY, version)
+    }
+
+    /// The image that kubeadm uses for a release with this `imageRepository`.
+    pub fn image_in(repository: &str, version: &EtcdVersion) -> String {
+        format!("{repository}/etcd:{version}-0")
     }
 }
 

@@ -76,18 +76,13 @@ impl Frontend {
         })?;
         let mut reader = Reader::new(text, KEYS).with_document_name("the front end's file");
         let (frontend, paths) = frontend(&mut reader, Item::root(&tree));
-        let readable = reader.diagnostics.is_empty();
+        let readable = reader.is_clean();
         for diagnostic in check_frontend::check_node_file(&frontend, &paths) {
             if readable || diagnostic.severity == Severity::Error {
                 reader.add(diagnostic, None);
             }
         }
-        let mut diagnostics = reader.diagnostics;
-        diagnostics.sort_by_key(|diagnostic| {
-            diagnostic
-                .position
-                .map(|position| (position.line, position.column))
-        });
+        let diagnostics = reader.finish();
         if diagnostics
             .iter()
             .any(|diagnostic| diagnostic.severity == Severity::Error)
@@ -109,7 +104,8 @@ impl Frontend {
             let kind = tree.get(tree.root(), "kind");
             Some(kind.is_some_and(|it| tree.key(it.value).eq_ignore_ascii_case(KIND)))
         };
-        declares(text).unwrap_or_else(|| text.lines().any(|line| declares(line) == Some(true)))
+        let mut lines = text.lines().filter(|line| line.contains("kind"));
+        declares(text).unwrap_or_else(|| lines.any(|line| declares(line) == Some(true)))
     }
 }
 

@@ -112,7 +112,7 @@ impl ClusterSpec {
         })?;
         let mut reader = Reader::new(text, KEYS);
         let spec = cluster(&mut reader, Item::root(&tree));
-        let readable = reader.diagnostics.is_empty();
+        let readable = reader.is_clean();
         for finding in check::check(&spec) {
             // Suppress follow-up diagnostics about values that are only missing because they did
             // not parse.
@@ -122,12 +122,7 @@ impl ClusterSpec {
                 reader.add(finding.diagnostic, finding.related.as_deref());
             }
         }
-        let mut diagnostics = reader.diagnostics;
-        diagnostics.sort_by_key(|diagnostic| {
-            diagnostic
-                .position
-                .map(|position| (position.line, position.column))
-        });
+        let diagnostics = reader.finish();
         into_result(spec, diagnostics)
     }
 
@@ -178,7 +173,7 @@ fn cluster(reader: &mut Reader<'_>, tree: Item<'_>) -> ClusterSpec {
     let topology = root
         .choice(reader, "topology", &topologies())
         .unwrap_or_default();
-    let etcd = etcd(reader, &root);
+    let (etcd, names_image) = etcd(reader, &root);
     let mut spec = ClusterSpec::new(name, topology, etcd);
     for (path, item) in root.list(reader, "members") {
         let member = reader.section(&path, Some(item), MEMBER);
@@ -186,6 +181,9 @@ fn cluster(reader: &mut Reader<'_>, tree: Item<'_>) -> ClusterSpec {
     }
     spec.pki = pki(reader, &root);
     spec.kubernetes = parse_kubernetes::kubernetes(reader, &root);
+    if !names_image {
+        spec.etcd.image = spec.default_etcd_image();
+    }
     let kubeadm = reader.section("kubeadm", root.get("kubeadm"), KUBEADM);
     spec.kubeadm.config = kubeadm.text(reader, "config").map(PathBuf::from);
     spec.addons = Vec::from_iter(texts(reader, &root, "addons").iter().map(PathBuf::from));
@@ -200,7 +198,8 @@ fn cluster(reader: &mut Reader<'_>, tree: Item<'_>) -> ClusterSpec {
     spec
 }
 
-fn etcd(reader: &mut Reader<'_>, root: &Section<'_>) -> EtcdSpec {
+/// Also returns whether the section names an image.
+fn etcd(reader: &mut Reader<'_>, root: &Section<'_>) -> (EtcdSpec, bool) {
     let section = reader.section("etcd", root.get("etcd"), ETCD);
     let image = section.text(reader, "image");
     let from_image = image.as_deref().and_then(EtcdVersion::from_image);
@@ -235,7 +234,7 @@ fn etcd(reader: &mut Reader<'_>, root: &Section<'_>) -> EtcdSpec {
     etcd.resources = resources(reader, &section);
     set(&mut etcd.static_pod, boolean(reader, &section, "staticPod"));
     etcd.service = service(reader, &section);
-    etcd
+    (etcd, section.get("image").is_some())
 }
 
 fn service(reader: &mut Reader<'_>, etcd: &Section<'_>) -> ServiceSpec {
@@ -376,10 +375,9 @@ fn pki(reader: &mut Reader<'_>, root: &Section<'_>) -> PkiSpec {
     pki.leaf_validity = section.text(reader, "leafValidity");
     pki.ca_validity = section.text(reader, "caValidity");
     pki.extra_names = texts(reader, &section, "extraNames");
-    let booleans = [("true", true), ("false", false)];
     set(
         &mut pki.include_vip,
-        section.choice(reader, "includeVip", &booleans),
+        boolean(reader, &section, "includeVip"),
     );
     pki
 }

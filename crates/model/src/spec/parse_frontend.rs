@@ -4,6 +4,8 @@ use super::frontend::FrontendSpec;
 use super::parse::{ADDRESS, port, set};
 use super::proxy;
 use super::reader::{self, Reader, Section};
+use super::yaml::Node;
+use crate::yaml::Scalar;
 use crate::{PlaneChoice, Scheduler};
 
 /// Keys of the section `frontend`.
@@ -66,6 +68,12 @@ pub(super) fn scheduler(reader: &mut Reader<'_>, section: &Section<'_>) -> Optio
     )
 }
 
+/// Reads a boolean in any spelling that Kubernetes takes, such as `true`, `TRUE` or `yes`.
 pub(super) fn boolean(reader: &mut Reader<'_>, section: &Section<'_>, key: &str) -> Option<bool> {
+    if let Node::Scalar(text) = section.get(key)?.node()
+        && let Scalar::Bool(value) = Scalar::plain(text)
+    {
+        return Some(value);
+    }
     section.choice(reader, key, &[("true", true), ("false", false)])
 }

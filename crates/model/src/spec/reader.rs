@@ -9,15 +9,31 @@ use std::str::FromStr;
 
 use super::diagnostic::Diagnostic;
 use super::yaml::{Entry, Item, Node, SourceSpan, excerpt};
+use crate::Severity;
 
 /// Minimum similarity for suggesting a known key in place of an unknown one (1 is identical).
 const MIN_SIMILARITY: f64 = 0.75;
+
+/// The most errors that are reported one by one, and likewise the most warnings.
+const MAX_DIAGNOSTICS: usize = 100;
+/// How many further lines a repeated diagnostic names.
+const MAX_REPEATED_LINES: usize = 3;
+
+/// A diagnostic, and the lines on which the same was found in other items of a list.
+struct Repeated {
+    first: Diagnostic,
+    /// The path and the message without the indices of list items.
+    pattern: (String, String),
+    other_lines: Vec<usize>,
+}
 
 /// Collects diagnostics and the span of every field.
 pub(super) struct Reader<'s> {
     source: &'s str,
     spans: BTreeMap<String, SourceSpan>,
-    pub(super) diagnostics: Vec<Diagnostic>,
+    diagnostics: Vec<Repeated>,
+    /// The severity of each diagnostic beyond the limit.
+    omitted: Vec<Severity>,
     /// All keys of the format by section, to suggest where a misplaced key belongs.
     all_keys: &'static [(&'static str, &'static [&'static str])],
     /// How messages refer to the file as a whole.
@@ -33,6 +49,7 @@ impl<'s> Reader<'s> {
             source,
             spans: BTreeMap::new(),
             diagnostics: Vec::new(),
+            omitted: Vec::new(),
             all_keys,
             document: "the cluster file",
         }
@@ -50,8 +67,51 @@ impl<'s> Reader<'s> {
 
     /// Adds a diagnostic, positioned at its field or else at the nearest enclosing field.
     pub(super) fn add(&mut self, diagnostic: Diagnostic, related: Option<&str>) {
-        let diagnostic = self.located(diagnostic, related);
-        self.diagnostics.push(diagnostic);
+        let pattern = (
+            without_indices(&diagnostic.path),
+            without_indices(&diagnostic.message),
+        );
+        let span = self.spans.get(&diagnostic.path).copied();
+        let span = span.or_else(|| self.enclosing(&diagnostic.path));
+        let is_same =
+            |known: &&mut Repeated| known.pattern == pattern && known.first.path != diagnostic.path;
+        if let Some((known, span)) = self.diagnostics.iter_mut().find(is_same).zip(span) {
+            known.other_lines.push(span.position.line);
+            return;
+        }
+        let known = self.diagnostics.iter();
+        if known
+            .filter(|it| it.first.severity == diagnostic.severity)
+            .count()
+            >= MAX_DIAGNOSTICS
+        {
+            self.omitted.push(diagnostic.severity);
+            return;
+        }
+        let first = self.located(diagnostic, related);
+        self.diagnostics.push(Repeated {
+            first,
+            pattern,
+            other_lines: Vec::new(),
+        });
+    }
+
+    /// True if nothing has been reported.
+    pub(super) fn is_clean(&self) -> bool {
+        self.diagnostics.is_empty()
+    }
+
+    /// Returns the diagnostics in file order.
+    pub(super) fn finish(self) -> Vec<Diagnostic> {
+        let mut all = Vec::from_iter(self.diagnostics.into_iter().map(Repeated::into_diagnostic));
+        all.sort_by_key(|diagnostic| diagnostic.position);
+        for (severity, noun) in [(Severity::Error, "error"), (Severity::Warning, "warning")] {
+            if let count @ 1.. = self.omitted.iter().filter(|it| **it == severity).count() {
+                let message = format!("further {noun}s that are not shown: {count}");
+                all.push(Diagnostic::new(severity, "", message));
+            }
+        }
+        all
     }
 
     fn located(&self, mut diagnostic: Diagnostic, related: Option<&str>) -> Diagnostic {
@@ -162,6 +222,37 @@ impl<'s> Reader<'s> {
             Some((*parent, *key))
         })
     }
+}
+
+impl Repeated {
+    fn into_diagnostic(mut self) -> Diagnostic {
+        let (count, lines) = (self.other_lines.len(), &mut self.other_lines);
+        lines.dedup();
+        let shown = lines.iter().take(MAX_REPEATED_LINES);
+        let shown = Vec::from_iter(shown.map(ToString::to_string)).join(", ");
+        let place = match lines.len() {
+            0 => return self.first,
+            1 => format!("line {shown}"),
+            2..=MAX_REPEATED_LINES => format!("lines {shown}"),
+            _ => format!("lines {shown}, …"),
+        };
+        self.first.message += &format!(" (and {count} more like it, on {place})");
+        self.first
+    }
+}
+
+/// Turns `members[2].name` into `members[].name`.
+fn without_indices(text: &str) -> String {
+    let parts = text.split_inclusive('[');
+    let rest = |part| str::trim_start_matches(part, |c: char| c.is_ascii_digit());
+    let parts = parts.map(|part| {
+        if rest(part).starts_with(']') {
+            rest(part)
+        } else {
+            part
+        }
+    });
+    parts.collect()
 }
 
 /// A map that is being read.

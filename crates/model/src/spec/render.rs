@@ -1,5 +1,5 @@
 //! Renders the commented cluster file that `etcdha init` writes. Fields that have their default
-//! value are commented out.
+//! value are commented out. The short file of `etcdha discover` leaves them out.
 //!
 //! Invariant: parsing the output yields the same spec.
 
@@ -17,6 +17,30 @@ impl ClusterSpec {
         let mut text = Text::default();
         text.line("# What etcdha manages. etcdha lint checks this file, etcdha config schema");
         text.line("# describes every field. Commented lines show defaults.");
+        self.render_to(text)
+    }
+
+    /// Renders the spec without the fields that have their default, and with a single comment.
+    pub fn render_short(&self) -> String {
+        let fields = self.render_to(Text {
+            content: String::new(),
+            is_short: true,
+        });
+        let mut text = Text::default();
+        text.line(
+            "# Missing fields have their defaults. etcdha config schema describes every field.",
+        );
+        let mut lines = fields.lines().peekable();
+        while let Some(line) = lines.next() {
+            let is_section = line.ends_with(':') && !line.starts_with(' ');
+            if !is_section || lines.peek().is_some_and(|next| next.starts_with(' ')) {
+                text.line(line);
+            }
+        }
+        text.content
+    }
+
+    fn render_to(&self, mut text: Text) -> String {
         text.line(format!("apiVersion: {API_VERSION}"));
         text.line(format!("kind: {KIND}"));
         text.line(format!("name: {}", scalar(&self.name)));
@@ -24,26 +48,32 @@ impl ClusterSpec {
         text.line(format!("topology: {}", self.topology.as_str()));
         text.heading("What every etcd member shares.");
         text.line("etcd:");
-        etcd(&mut text, &self.etcd);
+        etcd(&mut text, &self.etcd, &self.default_etcd_image());
         members(&mut text, &self.as_written());
         pki(&mut text, &self.pki);
         remaining_sections(&mut text, self);
-        text.0
+        text.content
     }
 }
 
 /// The file under construction.
 #[derive(Default)]
-pub(super) struct Text(String);
+pub(super) struct Text {
+    content: String,
+    /// Comments, empty lines and defaults are left out.
+    is_short: bool,
+}
 
 impl Text {
     pub(super) fn line(&mut self, line: impl Display) {
-        // Writing to a string does not fail.
-        let _ = writeln!(self.0, "{line}");
+        let line = line.to_string();
+        if !(self.is_short && line.trim_start().starts_with('#')) {
+            self.content.extend([line.as_str(), "\n"]);
+        }
     }
 
     pub(super) fn into_string(self) -> String {
-        self.0
+        self.content
     }
 
     /// Writes an empty line and a comment.
@@ -84,11 +114,11 @@ impl Text {
     }
 }
 
-fn etcd(text: &mut Text, etcd: &EtcdSpec) {
+fn etcd(text: &mut Text, etcd: &EtcdSpec, default_image: &str) {
     let defaults = EtcdSpec::for_version(etcd.version.clone());
     text.note("The release that runs. Flags and probes follow it.");
     text.field("version", &etcd.version, false);
-    text.field("image", scalar(&etcd.image), etcd.image == defaults.image);
+    text.field("image", scalar(&etcd.image), etcd.image == default_image);
     text.field(
         "dataDir",
         path(&etcd.data_dir),
@@ -144,31 +174,24 @@ fn etcd(text: &mut Text, etcd: &EtcdSpec) {
 }
 
 fn service(text: &mut Text, service: &ServiceSpec) {
-    let comment_prefix = if *service == ServiceSpec::default() {
-        "# "
-    } else {
-        ""
+    let defaults = ServiceSpec::default();
+    let comment_prefix = if *service == defaults { "# " } else { "" };
+    let fields = |service: &ServiceSpec| {
+        [
+            ("unit", path(&service.unit)),
+            ("environmentFile", path(&service.environment_file)),
+            ("binary", path(&service.binary)),
+            ("user", scalar(&service.user)),
+            ("manage", service.manage.to_string()),
+        ]
     };
     text.note("The systemd unit of each member in an external topology.");
     text.line(format_args!("  {comment_prefix}service:"));
-    for (key, path) in [
-        ("unit", &service.unit),
-        ("environmentFile", &service.environment_file),
-        ("binary", &service.binary),
-    ] {
-        text.line(format_args!(
-            "  {comment_prefix}  {key}: {}",
-            self::path(path)
-        ));
+    for ((key, value), (_, default)) in fields(service).into_iter().zip(fields(&defaults)) {
+        if !text.is_short || value != default {
+            text.line(format_args!("  {comment_prefix}  {key}: {value}"));
+        }
     }
-    text.line(format_args!(
-        "  {comment_prefix}  user: {}",
-        scalar(&service.user)
-    ));
-    text.line(format_args!(
-        "  {comment_prefix}  manage: {}",
-        service.manage
-    ));
 }
 
 /// Formats whole gibibytes with `Gi` for readability, and other sizes in bytes.
@@ -185,11 +208,13 @@ fn resources(text: &mut Text, resources: &Resources) {
     let defaults = Resources::default();
     let comment_prefix = if *resources == defaults { "# " } else { "" };
     text.line(format_args!("  {comment_prefix}resources:"));
-    for (key, list) in [
-        ("requests", &resources.requests),
-        ("limits", &resources.limits),
+    for (key, list, default) in [
+        ("requests", &resources.requests, &defaults.requests),
+        ("limits", &resources.limits, &defaults.limits),
     ] {
-        text.line(format_args!("  {comment_prefix}  {key}: {}", amounts(list)));
+        if !text.is_short || list != default {
+            text.line(format_args!("  {comment_prefix}  {key}: {}", amounts(list)));
+        }
     }
 }
 

@@ -137,6 +137,7 @@ fn syntax_diagnostic(source: &str, YamlError { at, problem }: YamlError) -> Diag
         YamlProblem::DuplicateKey { key, .. } => key.chars().count(),
         _ => 1,
     };
+    let is_read = !matches!(problem, YamlProblem::TooLarge { .. });
     let mut diagnostic = match problem {
         YamlProblem::DuplicateKey { key, .. } => {
             Diagnostic::error("", format!("duplicate key {key:?}")).fix("remove one of them")
@@ -146,6 +147,9 @@ fn syntax_diagnostic(source: &str, YamlError { at, problem }: YamlError) -> Diag
         }
         other => Diagnostic::error("", format!("not readable as YAML: {other}")),
     };
+    if !is_read {
+        return diagnostic;
+    }
     let mut span = SourceSpan {
         position: at,
         length,
@@ -243,7 +247,7 @@ mod tests {
         for text in [bomb.as_str(), "etcd: &a {<<: *a}"] {
             let error = ClusterSpec::parse(text).unwrap_err();
             assert!(
-                error.mistakes[0].message.contains("250000 values"),
+                error.mistakes[0].message.contains("aliases that expand"),
                 "{error:?}"
             );
         }

@@ -15,10 +15,16 @@ impl std::fmt::Display for Position {
     }
 }
 
+/// Columns are counted from the nearest multiple of this many bytes, so that a file of one long line
+/// does not take quadratic time.
+const BLOCK_BYTES: usize = 1024;
+
 /// The offsets at which the lines of a text start.
 #[derive(Clone, Debug)]
 pub struct LineIndex {
     starts: Vec<usize>,
+    /// The number of characters before each block.
+    characters: Vec<usize>,
     /// Length of the byte order mark, which editors don't show.
     hidden: usize,
 }
@@ -35,7 +41,23 @@ impl LineIndex {
         } else {
             0
         };
-        Self { starts, hidden }
+        let mut characters = vec![0];
+        let mut total = 0;
+        for block in text.as_bytes().chunks(BLOCK_BYTES) {
+            total += count_characters(block);
+            characters.push(total);
+        }
+        Self {
+            starts,
+            characters,
+            hidden,
+        }
+    }
+
+    fn characters_before(&self, text: &str, offset: usize) -> usize {
+        let block = offset / BLOCK_BYTES;
+        let rest = text.as_bytes().get(block * BLOCK_BYTES..offset);
+        self.characters.get(block).unwrap_or(&0) + rest.map_or(0, count_characters)
     }
 
     /// The position of the byte at `offset`, which may be one past the end.
@@ -47,10 +69,13 @@ impl LineIndex {
         } else {
             start
         };
-        let column = text
-            .get(from..offset)
-            .map_or(0, |before| before.chars().count())
-            + 1;
+        let column = 1 + match text.get(from..offset) {
+            Some(before) if before.len() > BLOCK_BYTES => {
+                self.characters_before(text, offset) - self.characters_before(text, from)
+            }
+            Some(before) => before.chars().count(),
+            None => 0,
+        };
         Position { line, column }
     }
 
@@ -72,9 +97,23 @@ impl LineIndex {
     }
 }
 
+/// Counts the bytes that start a character in UTF-8.
+fn count_characters(bytes: &[u8]) -> usize {
+    bytes.iter().filter(|byte| **byte & 0xc0 != 0x80).count()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn columns_are_right_in_a_long_line() {
+        let text = format!("ä\n{}", "€a".repeat(2000));
+        let index = LineIndex::new(&text);
+        for (column, (offset, _)) in (1..).zip(text.char_indices().skip(2)) {
+            assert_eq!(index.position(&text, offset), Position { line: 2, column });
+        }
+    }
 
     #[test]
     fn columns_count_characters_and_skip_the_byte_order_mark() {

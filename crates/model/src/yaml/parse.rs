@@ -1,7 +1,7 @@
 //! Builds the tree from the parser's events.
 //!
-//! Invariant: the result is exactly one document whose mappings have unique scalar keys. Anything
-//! else is an error with its position.
+//! Invariant: the result is exactly one document whose mappings have unique scalar keys, and whose
+//! size is limited, with and without its aliases. Anything else is an error with its position.
 
 use std::collections::HashMap;
 
@@ -11,6 +11,11 @@ use serde_saphyr::granit_parser::{
 
 use super::lines::{LineIndex, Position};
 use super::tree::{Node, NodeId, NodeKind, Style, Tree};
+
+/// The kubelet reads no more of a manifest than this (`maxConfigLength` in its file source).
+const MAX_BYTES: usize = 10 << 20;
+/// The most nodes of a document. A node takes far more memory than its text does.
+pub(super) const MAX_NODES: usize = 500_000;
 
 /// Why a text is not one YAML document.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,13 +48,33 @@ pub enum YamlProblem {
         /// The line of its first occurrence.
         first_line: usize,
     },
+    /// The text is too long.
+    #[error("more than {} MiB of YAML", limit >> 20)]
+    TooLarge {
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// The copies that its aliases stand for are too large, or an alias is part of its own target.
+    #[error("aliases that expand to more than {} MiB", limit >> 20)]
+    AliasesTooLarge {
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// It has too many values, or its aliases nest them too deeply.
+    #[error("too many values, counting those of aliases")]
+    TooManyValues,
 }
 
 /// Parses one document.
 ///
 /// # Errors
-/// The text is not YAML, or not exactly one document.
+/// The text is not YAML, or not exactly one document, or beyond the limits.
 pub fn parse(text: &str) -> Result<Tree, YamlError> {
+    let at = Position { line: 1, column: 1 };
+    if text.len() > MAX_BYTES {
+        let problem = YamlProblem::TooLarge { limit: MAX_BYTES };
+        return Err(YamlError { at, problem });
+    }
     let lines = LineIndex::new(text);
     let mut builder = Builder::new(text, &lines);
     let mut options = Options::default();
@@ -57,6 +82,10 @@ pub fn parse(text: &str) -> Result<Tree, YamlError> {
     for event in Parser::new_from_str_with_options(text, options) {
         let (event, span) = event.map_err(|error| builder.scan_error(&error))?;
         builder.accept(event, &span)?;
+        if builder.nodes.len() > MAX_NODES {
+            let (at, problem) = (builder.at(&span), YamlProblem::TooManyValues);
+            return Err(YamlError { at, problem });
+        }
     }
     let Builder {
         nodes,
@@ -65,11 +94,14 @@ pub fn parse(text: &str) -> Result<Tree, YamlError> {
         sizes,
         ..
     } = builder;
-    let at = Position { line: 1, column: 1 };
     let root = root.ok_or(YamlError {
         at,
         problem: YamlProblem::Empty,
     })?;
+    if sizes[root.0] > MAX_BYTES {
+        let problem = YamlProblem::AliasesTooLarge { limit: MAX_BYTES };
+        return Err(YamlError { at, problem });
+    }
     Ok(Tree {
         expanded_size: sizes[root.0],
         first_tag,
@@ -93,6 +125,14 @@ enum Open {
         key: Option<NodeId>,
         flow: bool,
     },
+}
+
+impl Open {
+    fn id(&self) -> NodeId {
+        match self {
+            Self::Sequence { id, .. } | Self::Mapping { id, .. } => *id,
+        }
+    }
 }
 
 struct Builder<'a> {
@@ -186,6 +226,11 @@ impl<'a> Builder<'a> {
                     at: self.at(span),
                     problem,
                 })?;
+                if self.open.iter().any(|open| open.id() == target) {
+                    let problem = YamlProblem::AliasesTooLarge { limit: MAX_BYTES };
+                    let at = self.at(span);
+                    return Err(YamlError { at, problem });
+                }
                 let id = self.add(NodeKind::Alias(target), span, 0, false);
                 self.attach(id)
             }
@@ -215,9 +260,7 @@ impl<'a> Builder<'a> {
 
     /// Adds a finished node to its parent collection, or makes it the root.
     fn attach(&mut self, id: NodeId) -> Result<(), YamlError> {
-        if let Some(Open::Sequence { id: parent, .. } | Open::Mapping { id: parent, .. }) =
-            self.open.last()
-        {
+        if let Some(parent) = self.open.last().map(Open::id) {
             self.sizes[parent.0] = self.sizes[parent.0].saturating_add(self.sizes[id.0]);
         }
         match self.open.last_mut() {
@@ -317,5 +360,24 @@ fn style_of(style: ScalarStyle) -> Style {
         ScalarStyle::SingleQuoted => Style::SingleQuoted,
         ScalarStyle::DoubleQuoted => Style::DoubleQuoted,
         ScalarStyle::Literal | ScalarStyle::Folded => Style::Block,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_document_beyond_a_limit_is_refused() {
+        let problem = |text: &str| parse(text).unwrap_err().problem.to_string();
+        assert_eq!(
+            problem(&"#".repeat(MAX_BYTES + 1)),
+            "more than 10 MiB of YAML"
+        );
+        let copies = format!("a: &a {}\nb: [{}]", "x".repeat(50_000), "*a,".repeat(300));
+        for text in [copies.as_str(), "&a [x, *a]", "a: &a {b: {<<: *a}}"] {
+            assert_eq!(problem(text), "aliases that expand to more than 10 MiB");
+        }
+        assert!(problem(&"- a\n".repeat(MAX_NODES)).starts_with("too many values"));
     }
 }

@@ -2,7 +2,7 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::etcd::ClusterView;
-use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, FaultScope, MemberSpec};
+use etcdha_model::{ClusterSpec, EtcdVersion, FaultScope, MemberSpec};
 
 use crate::findings::{Danger, Finding, FindingId, Fix};
 use crate::guards::releases::{END_DOWNGRADE, forgotten_promotions, pending_downgrade, releases};
@@ -22,7 +22,7 @@ pub(super) fn outdated_file(spec: &ClusterSpec, view: &ClusterView) -> Option<Fi
     let running = releases(view);
     let newest = running.last().filter(|_| !running.contains(declared))?;
     let has_tag = EtcdVersion::from_image(&spec.etcd.image).is_some();
-    let is_default = spec.etcd.image == EtcdSpec::default_image(declared);
+    let is_default = spec.etcd.image == spec.default_etcd_image();
     let image = if has_tag && !is_default {
         ", and the tag of etcd.image"
     } else {
@@ -121,6 +121,7 @@ mod tests {
     use crate::guards::health::require_quorum;
     use etcdha_examples::{spec_of, view};
     use etcdha_inventory::PendingRemovals;
+    use etcdha_model::EtcdSpec;
 
     fn running(versions: [&str; 3]) -> ClusterView {
         let mut view = view(&[(1, true), (2, true), (3, true)]);

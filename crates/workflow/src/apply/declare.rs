@@ -192,5 +192,7 @@ mod tests {
         let before = generated.render();
         let after = defaults.edited(&before).unwrap();
         assert_eq!(after.lines().count(), before.lines().count() + 4);
+        // The file of `discover` lacks the sections, too.
+        assert!(defaults.edited(&generated.render_short()).is_some());
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use etcdha_host::files;
-use etcdha_manifest::kubeadm::{UserConfig, objects};
+use etcdha_manifest::kubeadm::{UserConfig, check_objects};
 use etcdha_model::{ClusterSpec, RefusalId, Sha256, hex};
 use etcdha_planner::request::{Addon, Inputs};
 use zeroize::Zeroizing;
@@ -39,7 +39,7 @@ fn add(inputs: &mut Inputs, path: &Path) -> Result<(), String> {
         return Err("found a URL, expected a file: download it first".to_owned());
     }
     let bytes = read(path)?;
-    objects(&bytes)?;
+    check_objects(&bytes)?;
     let is_foreign = |it: char| !it.is_ascii_alphanumeric() && !"._".contains(it);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let name = name.replace(is_foreign, "-");

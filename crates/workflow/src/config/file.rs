@@ -12,6 +12,8 @@ use etcdha_model::{
     CheckedSpec, ClusterSpec, Diagnostic, InvalidText, Severity, SpecError, decode_text,
 };
 
+use super::named_files::adopt_image_repository;
+
 /// Where the file is looked for when none is named, in this order.
 pub const DEFAULT_PATHS: [&str; 2] = ["etcdha.yaml", "/etc/etcdha/etcdha.yaml"];
 
@@ -118,6 +120,7 @@ fn read_cluster_file(path: &Path) -> Result<Option<ClusterFile>, ClusterFileErro
     checked
         .spec
         .resolve_paths(path.parent().unwrap_or(Path::new("")));
+    adopt_image_repository(&mut checked, &text);
     Ok(Some(ClusterFile {
         path: path.to_owned(),
         checked,

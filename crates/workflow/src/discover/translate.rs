@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 
 use etcdha_model::{
-    ClusterSpec, EtcdSpec, MemberSpec, NodeName, ResourceList, Resources, Topology,
+    ClusterSpec, EtcdSpec, MemberSpec, NodeName, ResourceList, Resources, Topology, decode_text,
+    yaml,
 };
 use etcdha_planner::member_files::DEFAULT_TOKEN;
-use serde::Deserialize;
+use serde_json::Value;
 
 use super::control_plane::ControlPlaneFacts;
 use super::etcd_pod::{EtcdPodFacts, Neighbour};
@@ -100,53 +101,26 @@ fn etcd(facts: &EtcdPodFacts) -> EtcdSpec {
     etcd
 }
 
-#[derive(Deserialize)]
-struct Pod {
-    spec: PodSpec,
-}
-
-#[derive(Deserialize)]
-struct PodSpec {
-    containers: Vec<Container>,
-}
-
-#[derive(Deserialize)]
-struct Container {
-    name: String,
-    #[serde(default)]
-    resources: Amounts,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Amounts {
-    requests: Amount,
-    limits: Amount,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Amount {
-    cpu: Option<String>,
-    memory: Option<String>,
-}
-
 /// Returns the requests and limits of the container named etcd, or `None` if they can't be parsed.
 pub(super) fn resources(manifest: &[u8]) -> Option<Resources> {
-    let pod: Pod = serde_saphyr::from_slice(manifest).ok()?;
-    let mut containers = pod.spec.containers.into_iter();
-    let amounts = containers
-        .find(|container| container.name == "etcd")?
-        .resources;
+    let pod: Value = yaml::from_str(&decode_text(manifest).ok()?).ok()?;
+    let mut containers = pod["spec"]["containers"].as_array()?.iter();
+    let amounts = &containers.find(|container| container["name"] == "etcd")?["resources"];
+    // A quantity may be a number, as in `cpu: 2`.
+    let amount = |list: &str, name: &str| match &amounts[list][name] {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        _ => None,
+    };
     let defaults = Resources::default();
     Some(Resources {
         requests: ResourceList {
-            cpu: amounts.requests.cpu.or(defaults.requests.cpu),
-            memory: amounts.requests.memory.or(defaults.requests.memory),
+            cpu: amount("requests", "cpu").or(defaults.requests.cpu),
+            memory: amount("requests", "memory").or(defaults.requests.memory),
         },
         limits: ResourceList {
-            cpu: amounts.limits.cpu,
-            memory: amounts.limits.memory,
+            cpu: amount("limits", "cpu"),
+            memory: amount("limits", "memory"),
         },
     })
 }
@@ -154,5 +128,20 @@ pub(super) fn resources(manifest: &[u8]) -> Option<Resources> {
 fn set<T>(field: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *field = value;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quantity_may_be_a_number() {
+        let pod = "spec: {containers: [{name: etcd, resources: {limits: {cpu: 2, memory: 1Gi}}}]}";
+        let limits = resources(pod.as_bytes()).unwrap().limits;
+        assert_eq!(
+            (limits.cpu.as_deref(), limits.memory.as_deref()),
+            (Some("2"), Some("1Gi"))
+        );
     }
 }

@@ -1,16 +1,17 @@
-//! `kubeadm config`: renders the declared cluster as a kubeadm configuration file.
+//! `render kubeadm`: renders the declared cluster as a kubeadm configuration file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use etcdha_host::files::FileError;
+use etcdha_host::files::{self, FileError};
 use etcdha_manifest::kubeadm::{
-    KubeadmApi, KubeadmConfig, KubeadmError, KubeadmEtcd, KubeadmFile, render_kubeadm,
+    KubeadmApi, KubeadmConfig, KubeadmError, KubeadmEtcd, KubeadmFile, UserConfig, render_kubeadm,
 };
 use etcdha_manifest::{ClusterState, RenderError, render};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Role, Topology};
 use etcdha_pki::check::extra_names;
 use etcdha_pki::{CertificateKind, custom_leaf_paths, leaf_paths};
 use etcdha_planner::member_files::{ca_in, pod_config};
+use zeroize::Zeroizing;
 
 use crate::Refusal;
 use crate::manifest::render::store_document;
@@ -47,6 +48,8 @@ pub struct RenderedKubeadm {
     /// The node it is for.
     pub node: Option<NodeName>,
     pub text: String,
+    /// What was replaced or left out when the file `kubeadm.config` was added.
+    pub notes: Vec<String>,
 }
 
 /// Why a kubeadm file can't be rendered.
@@ -74,6 +77,13 @@ pub enum KubeadmConfigError {
     /// The cluster file has no control plane node.
     #[error("no member of the cluster file has the role control-plane")]
     NoControlPlane,
+    /// The file `kubeadm.config` can't be read, or disagrees with the cluster file.
+    #[error("{}: {why}", path.display())]
+    UserConfig {
+        path: PathBuf,
+        /// One line for each reason.
+        why: String,
+    },
 }
 
 /// Renders a file: the same cluster gives the same bytes.
@@ -100,7 +110,36 @@ pub fn render_kubeadm_config(
         api,
         node: node.map(|member| member.name.clone()),
         text: render_kubeadm(&config, file)?,
+        notes: Vec::new(),
     })
+}
+
+/// Renders a file together with the settings in the file `kubeadm.config`, if there is one.
+pub fn render_with_user_config(
+    request: &KubeadmRequest<'_>,
+) -> Result<RenderedKubeadm, KubeadmConfigError> {
+    let Some(path) = &request.spec.kubeadm.config else {
+        return render_kubeadm_config(request);
+    };
+    let unusable = |why| KubeadmConfigError::UserConfig {
+        path: path.clone(),
+        why,
+    };
+    let user = read_user_config(path).map_err(unusable)?;
+    let mut spec = request.spec.clone();
+    spec.kubernetes.version = spec.kubernetes.version.or_else(|| user.version());
+    let mut rendered = render_kubeadm_config(&KubeadmRequest {
+        spec: &spec,
+        api: request.api.or(user.api()),
+        ..*request
+    })?;
+    (rendered.text, rendered.notes) = user.added_to(&rendered.text, &spec).map_err(unusable)?;
+    Ok(rendered)
+}
+
+pub(crate) fn read_user_config(path: &Path) -> Result<UserConfig, String> {
+    let bytes = files::read(path).map_err(|error| error.source.to_string())?;
+    UserConfig::parse(&Zeroizing::new(bytes))
 }
 
 /// Writes a file with mode 0600, because the operator adds a token to it. An identical file is left

@@ -18,8 +18,10 @@ const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
 
 /// What gives a running cluster its endpoint without `apply`, as the operator types it.
 const ENDPOINT_BY_HAND: &str = r#"set -e
-sed -i 's/^apiserver:.*/apiserver: {controlPlaneEndpoint: "api.internal:6443"}/
-    s/^frontend:.*/frontend: {vip: 169.254.247.1}/' etcdha.yaml
+cat >>etcdha.yaml <<'END'
+apiserver: {controlPlaneEndpoint: "api.internal:6443"}
+frontend: {vip: 169.254.247.1}
+END
 etcdha config upload --yes
 ssh m1 sudo sh -e <<'END'
 export KUBECONFIG=/etc/kubernetes/admin.conf

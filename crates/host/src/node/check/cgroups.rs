@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use etcdha_model::yaml;
 use serde::Deserialize;
 
 use super::facts::text;
@@ -59,9 +60,11 @@ impl KubeletCgroups {
         Ok(Some(Self::of_flags(&Arguments::read(node)?).or(file)))
     }
 
-    fn parse(yaml: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let mut found = Self::default();
-        for document in serde_saphyr::from_multiple::<Document>(yaml).ok()? {
+        for parsed in yaml::documents(text) {
+            let (_, tree) = parsed.ok()?;
+            let document: Document = yaml::from_tree(&tree).ok()?;
             let own = Self {
                 driver: document.cgroup_driver,
                 asks_runtime: document

@@ -81,7 +81,7 @@ pub(super) fn swap_policy(node: &Node, arguments: &Arguments) -> Result<SwapPoli
     }
     let mut policy = SwapPolicy::Fails;
     for path in arguments.config_files(node)? {
-        let found: Result<Option<Config>, _> = serde_saphyr::from_str(&text(node, &path)?);
+        let found: Result<Option<Config>, _> = etcdha_model::yaml::from_str(&text(node, &path)?);
         match found.map(|config| config.and_then(|config| config.fail_swap_on)) {
             Ok(Some(true)) => policy = SwapPolicy::Fails,
             Ok(Some(false)) => policy = SwapPolicy::Allowed,

@@ -252,3 +252,23 @@ fn invalid_yaml_is_reported_with_its_position() {
     fix: keep one cluster in one file
     ");
 }
+
+#[test]
+fn a_large_file_has_few_errors() {
+    let mistakes = |fields: fn(usize) -> String| {
+        let workers = (0..5000).map(|n| format!("  - {{name: w{n}, {}}}\n", fields(n)));
+        let text = GOOD.to_owned() + &String::from_iter(workers);
+        ClusterSpec::parse(&text).unwrap_err().mistakes
+    };
+    let equal = mistakes(|n| format!("address: 10.1.{}.{}, role: [worker]", n / 250, n % 250));
+    assert_eq!(
+        Vec::from_iter(equal.iter().map(|it| it.message.as_str())),
+        ["unknown key \"role\" in members[1] (and 4999 more like it, on lines 8, 9, 10, …)"]
+    );
+    let different = mistakes(|_| "address: 10.0.0.11, roles: [worker]".to_owned());
+    assert_eq!(different.len(), 101);
+    assert_eq!(
+        different[100].message,
+        "further errors that are not shown: 4900"
+    );
+}

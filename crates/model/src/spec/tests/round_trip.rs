@@ -23,6 +23,58 @@ fn a_short_file_gets_every_default() {
 }
 
 #[test]
+fn the_short_file_has_no_defaults_and_no_empty_sections() {
+    let etcd = "3.5.16, service: {user: e}, resources: {limits: {cpu: 2}}";
+    let text = GOOD.replace("3.5.16", etcd) + "frontend: {proxy: {routerId: 7}}\n";
+    insta::assert_snapshot!(ClusterSpec::parse(&text).unwrap().spec.render_short(), @r"
+    # Missing fields have their defaults. etcdha config schema describes every field.
+    apiVersion: etcdha.dev/v1alpha1
+    kind: Cluster
+    name: prod
+    topology: stacked
+    etcd:
+      version: 3.5.16
+      resources:
+        limits: {cpu: 2}
+      service:
+        user: e
+    members:
+      - name: m1
+        address: 10.0.0.11
+    frontend:
+      proxy:
+        routerId: 7
+    ");
+}
+
+#[test]
+fn etcds_image_comes_from_the_repository_of_kubernetes_unless_it_is_named() {
+    let text = format!("{GOOD}kubernetes: {{imageRepository: mirror.test/k8s}}\n");
+    let image = |text: &str| ClusterSpec::parse(text).unwrap().spec.etcd.image;
+    assert_eq!(image(&text), "mirror.test/k8s/etcd:3.5.16-0");
+    let public = "registry.k8s.io/etcd:3.5.16-0";
+    assert_eq!(
+        image(&text.replace("3.5.16", &format!("3.5.16, image: '{public}'"))),
+        public
+    );
+}
+
+#[test]
+fn a_boolean_may_have_any_of_yamls_spellings() {
+    for (word, value) in [
+        ("TRUE", true),
+        ("False", false),
+        ("yes", true),
+        ("off", false),
+    ] {
+        let text = GOOD.replace("3.5.16", &format!("3.5.16, clientTls: {word}"));
+        let text = format!("{text}frontend: {{vip: 10.0.0.100}}\npki: {{includeVip: {word}}}\n");
+        let spec = ClusterSpec::parse(&text).unwrap().spec;
+        assert_eq!((spec.etcd.client_tls, spec.pki.include_vip), (value, value));
+    }
+}
+
+#[test]
 fn the_commented_file_reads_well() {
     let mut spec = ClusterSpec::parse(GOOD).unwrap().spec;
     let name = "m2".parse().unwrap();
@@ -220,9 +272,10 @@ prop_compose! {
 proptest! {
     #[test]
     fn a_rendered_spec_parses_to_itself(spec in arbitrary_spec()) {
-        let text = spec.render();
-        let read = ClusterSpec::parse(&text);
-        prop_assert_eq!(read.map(|checked| checked.spec), Ok(spec), "{}", text);
+        for text in [spec.render(), spec.render_short()] {
+            let read = ClusterSpec::parse(&text);
+            prop_assert_eq!(read.map(|checked| checked.spec), Ok(spec.clone()), "{}", text);
+        }
     }
 
     #[test]
