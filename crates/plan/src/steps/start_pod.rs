@@ -56,7 +56,8 @@ impl Operation for StartPod {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let outcome = start(context, on, self)?;
-        static_pod::start(&context.hosts, context.node(on)?, &self.path, progress).await?;
+        static_pod::start_after_stop(&context.hosts, context.node(on)?, &self.path, progress)
+            .await?;
         Ok(outcome)
     }
 

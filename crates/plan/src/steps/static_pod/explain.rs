@@ -94,6 +94,11 @@ fn exit_of_pod(node: &Node) -> Option<Vec<String>> {
     Some(known.map_or_else(|| pod_log::last_lines(&log), |reason| vec![reason.text]))
 }
 
+/// Returns true if a container has logged a fatal message since the manifest was written.
+pub(super) fn has_crashed(pod: &Pod<'_>) -> bool {
+    logged(pod).is_some_and(|reason| reason.is_fatal)
+}
+
 /// Returns the fatal message with which a host's etcd pod exited, if any.
 pub fn etcd_failure(node: &Node) -> Option<String> {
     let reason = logged_by_pod(node, ETCD)?;

@@ -109,6 +109,65 @@ pub(super) async fn start(
     path: &Path,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
+    start_until(hosts, node, path, progress, |pod| {
+        Ok(pod.has_appeared()?.into())
+    })
+    .await
+}
+
+/// As [`start`], after [`stop`] has removed the manifest of the same pod. The kubelet may have been
+/// about to start that pod, so a process or a log does not show that it has read the new manifest.
+pub(super) async fn start_after_stop(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    start_until(hosts, node, path, progress, appearance_after_stop).await
+}
+
+/// Whether the kubelet has acted on a manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Appearance {
+    Yes,
+    /// A container has just started. If it is the old pod's, the kubelet ends it within seconds.
+    Undecided,
+    No,
+}
+
+impl From<bool> for Appearance {
+    fn from(has_appeared: bool) -> Self {
+        if has_appeared { Self::Yes } else { Self::No }
+    }
+}
+
+type Observer = fn(&Pod<'_>) -> Result<Appearance, FileError>;
+
+fn appearance_after_stop(pod: &Pod<'_>) -> Result<Appearance, FileError> {
+    if pod.has_new_instance()? || explain::has_crashed(pod) {
+        return Ok(Appearance::Yes);
+    }
+    // The kubelet uses the old directory again for a manifest that it has had before.
+    let processes = pod.processes()?;
+    let has_lasted = |process: &Process| {
+        process
+            .age_seconds
+            .is_some_and(|age| age >= CLEANUP.as_secs())
+    };
+    Ok(match &processes[..] {
+        [] => Appearance::No,
+        processes if processes.iter().any(has_lasted) => Appearance::Yes,
+        _ => Appearance::Undecided,
+    })
+}
+
+async fn start_until(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    progress: &dyn Fn(Progress),
+    appearance: Observer,
+) -> Result<(), StepError> {
     let Some(pod) = Pod::read(node, path)? else {
         return Ok(());
     };
@@ -122,7 +181,7 @@ pub(super) async fn start(
         return Ok(());
     }
     progress(Progress::note("waiting for the kubelet to start the pod"));
-    if is_stuck(&pod).await? {
+    if is_stuck(&pod, appearance).await? {
         end(hosts, &pod, &pod.outdated()?, progress).await?;
         restart_kubelet(&pod)?;
         // The restarted kubelet would keep a container that started just before.
@@ -132,7 +191,7 @@ pub(super) async fn start(
 }
 
 /// Waits until the kubelet acts on the manifest, or shows that it won't without a restart.
-async fn is_stuck(pod: &Pod<'_>) -> Result<bool, FileError> {
+async fn is_stuck(pod: &Pod<'_>, appearance: Observer) -> Result<bool, FileError> {
     // A kubelet hangs while its apiserver does. For other pods, a slow cleanup only shows a busy host.
     let may_block_kubelet = [ETCD, APISERVER].contains(&pod.program.as_str());
     let begin = Instant::now();
@@ -140,13 +199,19 @@ async fn is_stuck(pod: &Pod<'_>) -> Result<bool, FileError> {
         let waited = begin.elapsed();
         // An old container that starts again writes a new log, as the new pod would. So its process
         // is looked for afterwards.
-        let observed = pod.has_appeared().and_then(|it| Ok((it, pod.outdated()?)));
+        let observed = appearance(pod).and_then(|it| Ok((it, pod.outdated()?)));
         let is_overdue = || {
             waited >= RETRY
                 || (may_block_kubelet && waited >= CLEANUP && matches!(pod.lingers(), Ok(true)))
         };
         match observed {
-            Ok((true, outdated)) if outdated.is_empty() => return Ok(false),
+            Ok((Appearance::Yes, outdated)) if outdated.is_empty() => return Ok(false),
+            Ok((Appearance::Undecided, outdated)) if outdated.is_empty() => {
+                if waited >= RETRY {
+                    return Ok(false);
+                }
+                sleep(INTERVAL).await;
+            }
             Ok(_) if is_overdue() => return Ok(true),
             Err(error) if waited >= RETRY => return Err(error),
             _ => sleep(INTERVAL).await,

@@ -149,13 +149,20 @@ impl<'a> Pod<'a> {
     /// True once the kubelet has acted on the manifest. The pod may be pulling its image, or
     /// crashing.
     pub(super) fn has_appeared(&self) -> Result<bool, FileError> {
+        Ok(self.has_new_instance()?
+            || self.processes()?.iter().any(|it| !self.is_outdated(it))
+            || !self.logs()?.is_empty())
+    }
+
+    /// True if the kubelet has made a directory for its logs since the manifest was written.
+    pub(super) fn has_new_instance(&self) -> Result<bool, FileError> {
         let written = self.written()?;
         for instance in self.instances()? {
             if readable(self.node.modified(&instance.logs))? >= written {
                 return Ok(true);
             }
         }
-        Ok(self.processes()?.iter().any(|it| !self.is_outdated(it)) || !self.logs()?.is_empty())
+        Ok(false)
     }
 
     /// True while the kubelet keeps the directory of a pod of this name. A working kubelet removes

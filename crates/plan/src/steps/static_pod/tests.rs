@@ -144,3 +144,20 @@ fn a_copy_of_a_manifest_outside_the_kubelets_directory_is_not_a_pod() {
     host.write(copy, &manifest("etcd", "--new"));
     assert!(Pod::read(&host.1, Path::new(copy)).unwrap().is_none());
 }
+
+#[test]
+fn a_stopped_pod_that_the_kubelet_starts_once_more_is_not_the_new_one() {
+    let host = Host::new("--new");
+    host.log("etcd-m1", "aa", 60, "ready to serve");
+    let directory = host.0.path().join("var/log/pods/kube-system_etcd-m1_aa");
+    let directory = std::fs::File::open(directory).unwrap();
+    directory.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    let appearance = || appearance_after_stop(&host.pod()).unwrap();
+    assert!(host.pod().has_appeared().unwrap());
+    assert_eq!(appearance(), Appearance::No);
+
+    host.process(10, "aa", "--new");
+    assert_eq!(appearance(), Appearance::Undecided);
+    host.log("etcd-m1", "bb", 60, "");
+    assert_eq!(appearance(), Appearance::Yes);
+}
