@@ -6,6 +6,7 @@
 //! atomically and the receipt is updated before each step.
 
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::LazyLock;
 use std::time::Duration;
 use std::{io, thread};
@@ -32,6 +33,15 @@ static SIGNALS: LazyLock<io::Result<watch::Receiver<bool>>> = LazyLock::new(list
 /// # Errors
 /// Exit 130 after a signal; exit 1 if threads or signal handlers can't be set up.
 pub fn block_on<T>(work: impl Future<Output = T>) -> Result<T, CliError> {
+    let mut done = None;
+    run_until_signal(Box::pin(async { done = Some(work.await) }))?;
+    // A result may rest on cancelled calls.
+    done.filter(|_| !interrupt::is_requested())
+        .ok_or_else(CliError::interrupted)
+}
+
+/// It is not generic, so the runtime is compiled once instead of for every command.
+fn run_until_signal(work: Pin<Box<dyn Future<Output = ()> + '_>>) -> Result<(), CliError> {
     let signals = SIGNALS.as_ref().cloned();
     let mut signals =
         signals.map_err(|error| CliError::failed("listen for signals").cause(error))?;
@@ -39,17 +49,15 @@ pub fn block_on<T>(work: impl Future<Output = T>) -> Result<T, CliError> {
         .enable_all()
         .build()
         .map_err(|error| CliError::failed("start the runtime").cause(&error))?;
-    let done = runtime.block_on(async {
+    runtime.block_on(async {
         tokio::select! {
             biased;
-            _ = signals.wait_for(|is_signalled| *is_signalled) => None,
-            done = work => Some(done),
+            _ = signals.wait_for(|is_signalled| *is_signalled) => {}
+            () = work => {}
         }
     });
     runtime.shutdown_timeout(SHUTDOWN);
-    // A result may rest on cancelled calls.
-    done.filter(|_| !interrupt::is_requested())
-        .ok_or_else(CliError::interrupted)
+    Ok(())
 }
 
 /// Listens on a thread of its own, so that signals are received while `work` blocks.

@@ -2,7 +2,7 @@
 
 use std::panic::resume_unwind;
 use std::sync::Mutex;
-use std::thread::{self, ScopedJoinHandle};
+use std::thread;
 
 use crate::locked;
 
@@ -14,17 +14,30 @@ pub fn parallel_map<T: Send, R: Send>(
     items: impl IntoIterator<Item = T>,
     work: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {
-    let items: Vec<_> = items.into_iter().enumerate().collect();
-    let threads = items.len().min(MAX_THREADS);
-    let queue = Mutex::new(items.into_iter());
-    let next = || locked(&queue).next();
-    let worker = || Vec::from_iter(std::iter::from_fn(next).map(|(at, item)| (at, work(item))));
-    let mut results: Vec<_> = thread::scope(|scope| {
-        let threads: Vec<_> = (0..threads).map(|_| scope.spawn(worker)).collect();
-        let done = threads.into_iter().map(ScopedJoinHandle::join);
-        done.flat_map(|done| done.unwrap_or_else(|panic| resume_unwind(panic)))
-            .collect()
+    let items: Vec<_> = items
+        .into_iter()
+        .map(|item| Mutex::new(Some(item)))
+        .collect();
+    let results: Vec<_> = items.iter().map(|_| Mutex::new(None)).collect();
+    for_each_index(items.len(), &|index| {
+        let item = locked(&items[index]).take();
+        *locked(&results[index]) = item.map(&work);
     });
-    results.sort_by_key(|(at, _)| *at);
-    results.into_iter().map(|(_, result)| result).collect()
+    let results = results.iter().filter_map(|result| locked(result).take());
+    results.collect()
+}
+
+/// It is not generic, so the code for threads is compiled once instead of for every caller.
+fn for_each_index(count: usize, work: &(dyn Fn(usize) + Sync)) {
+    let queue = Mutex::new(0..count);
+    let next = || locked(&queue).next();
+    let worker = || std::iter::from_fn(next).for_each(work);
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..count.min(MAX_THREADS))
+            .map(|_| scope.spawn(worker))
+            .collect();
+        for thread in threads {
+            thread.join().unwrap_or_else(|panic| resume_unwind(panic));
+        }
+    });
 }
