@@ -290,9 +290,10 @@ impl FindingId {
     pub fn document() -> String {
         let mut page = "# Findings
 
-Every finding of [`etcdha doctor`](../guides/monitoring.md) has one of these ids, or the id of a rule of
-[`certs check`](certificate-rules.md) or [`node check`](node-rules.md). `doctor --ignore ID` accepts
-a finding. The danger below is the usual one; it is higher where a fault stops the whole cluster.
+Every finding of [`etcdha doctor`](../guides/monitoring.md) has one of these ids, or the id of a
+rule of [`certs check`](certificate-rules.md) or [`node check`](node-rules.md). `doctor --ignore ID`
+accepts a finding. The danger below is the usual one; it is higher where a fault stops the whole
+cluster.
 
 | Id | Area | Danger | Found |
 |---|---|---|---|
