@@ -224,6 +224,8 @@ mod tests {
             let options = request.options.clone().unwrap_or_default().into_iter();
             let renamed = options.map(|(flag, values)| match flag.as_str() {
                 "always" => ("force".to_owned(), values),
+                "binary" => ("etcd-binary".to_owned(), values),
+                "snapshot-dir" => ("snapshot".to_owned(), values),
                 _ => (flag, values),
             });
             let options = Some(renamed.collect());

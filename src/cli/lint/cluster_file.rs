@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_model::{ClusterSpec, Diagnostic, MemberSpec, Severity, counted};
+use etcdha_workflow::apply::named_files::named_file_diagnostics;
 use etcdha_workflow::config::file::{ClusterFileError, load_cluster_file, release_diagnostics};
-use etcdha_workflow::config::named_files::named_file_diagnostics;
 use etcdha_workflow::frontend;
 use serde::Serialize;
 

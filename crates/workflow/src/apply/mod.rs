@@ -15,6 +15,7 @@ mod endpoint;
 mod etcd_changes;
 mod http_proxy;
 mod inputs;
+pub mod named_files;
 mod newcomers;
 mod observe;
 mod phase;

@@ -12,7 +12,7 @@ use etcdha_model::{
     CheckedSpec, ClusterSpec, Diagnostic, InvalidText, Severity, SpecError, decode_text,
 };
 
-use super::named_files::adopt_image_repository;
+use super::kubeadm_file::adopt_image_repository;
 
 /// Where the file is looked for when none is named, in this order.
 pub const DEFAULT_PATHS: [&str; 2] = ["etcdha.yaml", "/etc/etcdha/etcdha.yaml"];

@@ -1,6 +1,6 @@
 //! The cluster file: finding and reading it, and the other files that an operator names.
 
 pub mod file;
-pub mod named_files;
+pub(crate) mod kubeadm_file;
 pub mod operator_file;
 pub(crate) mod writable;

@@ -2,18 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files::{self, FileError};
+use etcdha_host::files::FileError;
 use etcdha_manifest::kubeadm::{
-    KubeadmApi, KubeadmConfig, KubeadmError, KubeadmEtcd, KubeadmFile, UserConfig, render_kubeadm,
+    KubeadmApi, KubeadmConfig, KubeadmError, KubeadmEtcd, KubeadmFile, render_kubeadm,
 };
 use etcdha_manifest::{ClusterState, RenderError, render};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Role, Topology};
 use etcdha_pki::check::extra_names;
 use etcdha_pki::{CertificateKind, custom_leaf_paths, leaf_paths};
 use etcdha_planner::member_files::{ca_in, pod_config};
-use zeroize::Zeroizing;
 
 use crate::Refusal;
+use crate::config::kubeadm_file::read_user_config;
 use crate::manifest::render::store_document;
 
 /// Which of kubeadm's files.
@@ -135,11 +135,6 @@ pub fn render_with_user_config(
     })?;
     (rendered.text, rendered.notes) = user.added_to(&rendered.text, &spec).map_err(unusable)?;
     Ok(rendered)
-}
-
-pub(crate) fn read_user_config(path: &Path) -> Result<UserConfig, String> {
-    let bytes = files::read(path).map_err(|error| error.source.to_string())?;
-    UserConfig::parse(&Zeroizing::new(bytes))
 }
 
 /// Writes a file with mode 0600, because the operator adds a token to it. An identical file is left

@@ -1,40 +1,12 @@
 //! What the files `kubeadm.config` and `addons` mean for the cluster file that names them.
 
-use etcdha_model::{CheckedSpec, ClusterSpec, Diagnostic, EtcdSpec, Role, Severity, yaml};
+use etcdha_model::{ClusterSpec, Diagnostic, Role, Severity};
 
-use crate::apply::read_inputs;
+use super::read_inputs;
+use crate::config::kubeadm_file::read_user_config;
 use crate::kubeadm::config::{
-    KubeadmConfigError, KubeadmKind, KubeadmRequest, read_user_config, render_with_user_config,
+    KubeadmConfigError, KubeadmKind, KubeadmRequest, render_with_user_config,
 };
-
-/// Takes the repositories of images from `kubeadm.config` where the cluster file, whose text is
-/// `text`, names none. A file that can't be read is left for `lint` and `apply` to report, because
-/// it must not stop `status` or a backup.
-pub(super) fn adopt_image_repository(checked: &mut CheckedSpec, text: &str) {
-    let spec = &mut checked.spec;
-    let Some(Ok(user)) = spec.kubeadm.config.as_deref().map(read_user_config) else {
-        return;
-    };
-    let repository = &mut spec.kubernetes.image_repository;
-    *repository = repository
-        .take()
-        .or_else(|| user.image_repository().map(str::to_owned));
-    let image = match user.etcd_image_repository() {
-        Some(repository) => EtcdSpec::image_in(repository, &spec.etcd.version),
-        None => spec.default_etcd_image(),
-    };
-    if image != spec.etcd.image && !names_image(text) {
-        spec.etcd.image = image;
-        checked
-            .warnings
-            .retain(|warning| warning.path != "etcd.image");
-    }
-}
-
-fn names_image(text: &str) -> bool {
-    let document = yaml::from_str::<serde_json::Value>(text);
-    document.is_ok_and(|document| !document["etcd"]["image"].is_null())
-}
 
 /// Finds what `apply` would refuse in these files.
 pub fn named_file_diagnostics(spec: &ClusterSpec) -> Vec<Diagnostic> {
