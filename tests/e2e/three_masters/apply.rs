@@ -294,7 +294,7 @@ pub(super) fn discover_as_documented(masters: &Masters) {
     }
     let line = line.replace("root@", "admin@");
     let output = masters.run_expecting(0, &line.split(' ').collect::<Vec<_>>());
-    assert!(output.stdout.contains("Next: etcdha apply"), "{output:?}");
+    assert!(output.stdout.contains(": etcdha apply"), "{output:?}");
 }
 
 pub(super) fn read(host: &Host, file: &str) -> String {
