@@ -66,6 +66,8 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
             same_subject(&POD_FAULTS),
         ]
         .concat(),
+        Id::EtcdQuorum => always(Id::MemberDown),
+        Id::EndpointNotRedundant => linked(Link::Always, &[Id::MemberDown, Id::ApiserverDown]),
         Id::KubernetesNotChecked => if_critical(&[Id::ApiserverDown]),
         Id::EvenVoters => linked(Link::Always, &[Id::LeftoverEntry, Id::VoteDiffers]),
         Id::MemberAlarm => always(Id::Alarm),
@@ -205,6 +207,19 @@ mod tests {
             finding(Id::NoQuorum).with_danger(Danger::Warning),
         ];
         assert_eq!(grouped(&findings).len(), findings.len());
+    }
+
+    #[test]
+    fn a_dead_master_comes_before_the_redundancy_that_it_has_cost() {
+        let findings = [
+            finding(Id::EndpointNotRedundant),
+            finding(Id::EtcdQuorum).with_danger(Danger::Warning),
+            finding(Id::MemberDown).on("m1"),
+            finding(Id::HostUnreachable).on("m1"),
+        ];
+        let groups = outline(&findings);
+        assert_eq!(groups.len(), 1, "{groups:?}");
+        assert!(groups[0].starts_with("warning host-unreachable: "));
     }
 
     #[test]
