@@ -1,6 +1,6 @@
 //! Plans `member add`, which joins new members to a running cluster and keeps its data in place.
 //!
-//! `facts.rs` takes the facts from the inventory, `preflight.rs` has the refusals, `plan.rs` orders
+//! `facts.rs` takes the facts from the inventory, `preflight/` has the refusals, `plan.rs` orders
 //! the steps, and `services.rs` has those for members under systemd. All additions are planned before
 //! the first begins, because two voters are worse than one.
 
