@@ -1,0 +1,86 @@
+//! Plans the kernel modules and settings of a host, both now and for every boot.
+
+use etcdha_host::kernel::KernelChange;
+use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE};
+use etcdha_model::RefusalId;
+use etcdha_plan::{Action, ChangeKernel};
+
+use super::{FILE_HEADER, HostToPrepare, write};
+use crate::Refusal;
+
+pub(super) fn modules(host: &HostToPrepare) -> Vec<Action> {
+    let modules = &host.checked.facts.modules;
+    let mut actions = Vec::new();
+    if modules.iter().any(|module| !module.is_persistent) {
+        let lines = modules.iter().map(|module| format!("{}\n", module.name));
+        let text = FILE_HEADER.to_owned() + &lines.collect::<String>();
+        let what = "the modules to load at boot";
+        actions.push(write(
+            host,
+            what,
+            MODULES_FILE,
+            host.modules.as_deref(),
+            text,
+        ));
+    }
+    for module in modules.iter().filter(|module| !module.is_loaded) {
+        let module = module.name.to_owned();
+        actions.push(Action::ChangeKernel(ChangeKernel {
+            now: KernelChange::Load {
+                module: module.clone(),
+            },
+            back: KernelChange::Unload { module },
+        }));
+    }
+    actions
+}
+
+pub(super) fn settings(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
+    let facts = &host.checked.facts;
+    // The bridge sysctls appear once their module is loaded.
+    let has_bridges = facts.modules.iter().any(|it| it.name == "br_netfilter");
+    let settings = facts.settings.iter();
+    let settings: Vec<_> = settings
+        .filter(|setting| setting.found.is_some() || has_bridges)
+        .collect();
+    let mut actions = Vec::new();
+    if settings.iter().any(|setting| !setting.is_persistent) {
+        let overruled = settings
+            .iter()
+            .find_map(|setting| Some((&setting.name, setting.overridden_by.as_ref()?)));
+        if let Some((name, file)) = overruled {
+            let what = format!(
+                "{}: {file} sets {name} to another value at boot",
+                host.checked.name
+            );
+            let fix = format!("remove that line: {SETTINGS_FILE} is read before it");
+            return Err(Refusal::new(RefusalId::SettingOverruled, what, fix));
+        }
+        let lines = settings
+            .iter()
+            .map(|setting| format!("{} = {}\n", setting.name, setting.required));
+        let text = FILE_HEADER.to_owned() + &lines.collect::<String>();
+        let what = "the kernel settings to apply at boot";
+        actions.push(write(
+            host,
+            what,
+            SETTINGS_FILE,
+            host.settings.as_deref(),
+            text,
+        ));
+    }
+    for setting in settings {
+        let Some(found) = setting.found.as_ref().filter(|it| *it != setting.required) else {
+            continue;
+        };
+        let set = |value: &str| KernelChange::Set {
+            setting: setting.name.clone(),
+            value: value.to_owned(),
+        };
+        actions.push(Action::ChangeKernel(ChangeKernel {
+            now: set(setting.required),
+            back: set(found),
+        }));
+    }
+    Ok(actions)
+}
