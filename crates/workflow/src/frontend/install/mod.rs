@@ -6,10 +6,13 @@
 //! is set only after the front end runs. When a unit replaces a pod, or a pod a unit, the old one
 //! is removed only after the new one runs.
 
+mod actions;
 mod controller;
 mod deployment;
+mod node_plan;
 mod observe;
 mod plan;
+mod preflight;
 mod remove;
 #[cfg(test)]
 mod tests;

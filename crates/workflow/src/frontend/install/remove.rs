@@ -9,10 +9,11 @@ use etcdha_model::{Frontend, Host, counted};
 use etcdha_plan::{Action, FileExpectation, Plan, RemoveDir, SetKernel, Step, WriteFile};
 
 use super::InstallRequest;
+use super::actions::{at_path, hosts_unusable, is_ours, removal, stop_unit};
 use super::observe::{
     FoundFile, KernelFacts, ObservedNode, is_hosts_file, selected_nodes, with_own_file,
 };
-use super::plan::{at_path, ensure_distinct_roots, hosts_unusable, is_ours, removal, stop_unit};
+use super::preflight::ensure_distinct_roots;
 use crate::Refusal;
 use crate::frontend;
 use crate::frontend::files::{CONFIG_DIR, HOSTS, STATE_DIR, all_paths, config_path, unit_path};

@@ -1,0 +1,71 @@
+//! Checks that the nodes are distinct hosts, and that they agree on the apiservers' CA. Pure.
+
+use etcdha_model::{MemberSpec, RefusalId};
+use etcdha_pki::inspect;
+
+use super::observe::ObservedNode;
+use crate::Refusal;
+
+/// Ensures that every node has its own host, and that its root directory exists.
+pub(super) fn ensure_distinct_roots(
+    selected: &[(&ObservedNode, MemberSpec)],
+) -> Result<(), Refusal> {
+    for (index, (node, member)) in selected.iter().enumerate() {
+        if node.host.is_none() {
+            let root = member.root().display();
+            let what = format!("{}: there is no directory {root}", node.name);
+            return Err(Refusal::new(
+                RefusalId::HostRootMissing,
+                what,
+                "mount its root there",
+            ));
+        }
+        let earlier = selected[..index]
+            .iter()
+            .find(|(other, _)| other.host == node.host);
+        if let Some((other, _)) = earlier {
+            let what = format!("{} and {} have one root directory", other.name, node.name);
+            let fix = format!(
+                "root: at each, or the one that is this host: etcdha frontend install {}",
+                node.name
+            );
+            return Err(Refusal::new(RefusalId::HostsShareRoot, what, fix));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the named CA, or else that of a control plane node, or else that of any node.
+pub(super) fn select_ca(nodes: &[ObservedNode], named: Option<&str>) -> Result<String, Refusal> {
+    let masters = nodes.iter().filter(|node| node.serves);
+    let (masters, all) = (
+        masters.filter_map(|node| Some((&node.name, node.ca.as_ref()?))),
+        nodes
+            .iter()
+            .filter_map(|node| Some((&node.name, node.ca.as_ref()?))),
+    );
+    let found: Vec<_> = masters.chain(all).collect();
+    let ca = named.or_else(|| found.first().map(|(_, ca)| ca.as_str()));
+    let Some(ca) = ca else {
+        let what =
+            "No node has /etc/kubernetes/pki/ca.crt, so probes could not verify any apiserver.";
+        let fix = "name the certificate of the cluster's CA: --ca FILE; its key is not needed";
+        return Err(Refusal::new(RefusalId::NoApiserverCa, what, fix));
+    };
+    if let Err(error) = inspect::first_certificate(ca.as_bytes()) {
+        let what = format!("The apiservers' CA can't be read: {error}");
+        return Err(Refusal::new(
+            RefusalId::NoApiserverCa,
+            what,
+            "name another: --ca FILE",
+        ));
+    }
+    if let Some((name, _)) = found.iter().find(|(_, other)| other.trim() != ca.trim()) {
+        let what = format!(
+            "{name} has a different CA for apiservers: it belongs to another cluster, or one was renewed"
+        );
+        let fix = "put the same ca.crt on every node, or name the right one's file and move that node's away";
+        return Err(Refusal::new(RefusalId::ApiserverCaDiffers, what, fix));
+    }
+    Ok(ca.to_owned())
+}
