@@ -33,9 +33,12 @@ use crate::cli::session::Session;
 /// cluster file. Each node keeps its pod or unit unless --as names another; the old one is then
 /// removed after the new one runs.
 ///
+/// Use --as systemd for the first installation. Without it you get a static pod, whose image you
+/// must build and import on each node.
+///
 /// Examples:
 ///   $ etcdha frontend install --as systemd --dry-run
-///   $ etcdha frontend install w1 w2
+///   $ etcdha frontend install w1 w2 --as systemd
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]

@@ -103,7 +103,9 @@ impl WaitFrontend {
 
     fn reason(&self, node: &Node, waited: Duration) -> String {
         let Some(unit) = &self.unit else {
-            return "its pod does not run; the node needs the image and a running kubelet".into();
+            return "its pod does not run; the node needs the image and a running kubelet. A unit \
+                    needs neither: etcdha frontend install --as systemd"
+                .into();
         };
         // The unit was started just before the wait began.
         let log = systemd::recent_log(&node.host, unit, waited.as_secs() + 5);

@@ -14,6 +14,8 @@ const OWN_IMAGES: &str = "localhost/etcdha:";
 pub(super) struct Deployment {
     pub(super) kind: FrontendKind,
     pub(super) image: String,
+    /// True if it is a pod only because neither a flag nor a node says what it should be.
+    is_pod_by_default: bool,
 }
 
 impl Deployment {
@@ -28,9 +30,17 @@ impl Deployment {
         let installed = installed.filter(|image| !image.starts_with(OWN_IMAGES));
         let image = request.image.clone().or(installed);
         Self {
+            is_pod_by_default: kind.is_none() && image.is_none(),
             kind: kind.unwrap_or(FrontendKind::Pod),
             image: image.unwrap_or_else(|| IMAGE.to_owned()),
         }
+    }
+
+    /// Returns the warning for an operator who may not know that a pod needs an image.
+    pub(super) fn default_note(&self) -> Option<String> {
+        let note = "the front end will be a static pod, whose image you must build and import on \
+                    each node; --as systemd needs no image";
+        self.is_pod_by_default.then(|| note.to_owned())
     }
 }
 

@@ -63,6 +63,9 @@ pub(crate) fn plan_with_ca(
         let before = steps.len();
         planner.steps(&mut steps)?;
         planner.notes(steps.len() > before, &mut notes);
+        let note = planner.deployment.default_note();
+        let note = note.filter(|note| role.balances && !notes.contains(note));
+        notes.extend(note);
     }
     let vips: Vec<_> = frontend.services.keys().map(ToString::to_string).collect();
     let by = if kinds.is_empty() {

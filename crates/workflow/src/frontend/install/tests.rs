@@ -372,6 +372,7 @@ fn a_name_with_another_port_than_the_apiservers_is_balanced_on_masters_too() {
 #[test]
 fn the_name_of_a_host_that_has_joined_waits_for_what_balances_it() {
     let mut request = request();
+    request.kind = Some(FrontendKind::Pod);
     request.nodes = vec!["w1".parse().unwrap()];
     let mut nodes = nodes(&request);
     (nodes[3].kernel, nodes[3].has_joined) = (None, true);
@@ -471,4 +472,21 @@ fn a_node_keeps_its_weights_and_times_when_the_masters_change() {
     let expected = ["10.0.0.11 7", "10.0.0.12 1", "10.0.0.14 1"];
     assert_eq!(Vec::from_iter(weights), expected);
     assert_eq!((now.drain, now.probe), (own.drain, own.probe));
+}
+
+#[test]
+fn only_a_pod_that_nobody_has_asked_for_gets_a_warning_about_its_image() {
+    let warnings = |kind, image: Option<&str>| {
+        let image = image.map(str::to_owned);
+        let request = InstallRequest {
+            kind,
+            image,
+            ..request()
+        };
+        let plan = plan(&request, &nodes(&request), None).unwrap();
+        shown(&plan).matches("--as systemd needs no image").count()
+    };
+    assert_eq!(warnings(None, None), 1);
+    assert_eq!(warnings(Some(FrontendKind::Pod), None), 0);
+    assert_eq!(warnings(None, Some("registry.example/etcdha:7")), 0);
 }
