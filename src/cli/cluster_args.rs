@@ -119,6 +119,16 @@ pub struct PkiArgs {
     #[arg(long, value_name = "DIR", hide_short_help = true)]
     pub templates: Option<PathBuf>,
 
+    /// Profile of the templates that signs every certificate, instead of one for each kind
+    // ETCDHA_PROFILE belongs to `certs sign`, where it is often that of a client.
+    #[arg(
+        long,
+        env = "ETCDHA_PKI_PROFILE",
+        value_name = "NAME",
+        hide_short_help = true
+    )]
+    pub profile: Option<String>,
+
     /// Algorithm of new keys [default: ecdsa-p256]
     #[arg(long, value_name = "ALGORITHM", value_parser = possible_values(KeyAlgorithm::ALL.map(KeyAlgorithm::as_str)), hide_short_help = true)]
     pub key_algorithm: Option<String>,
@@ -327,6 +337,7 @@ impl PkiArgs {
             .and_then(|name| name.parse().ok());
         pki.key_algorithm = algorithm.or(pki.key_algorithm);
         pki.templates = self.templates.clone().or(pki.templates.take());
+        pki.profile = self.profile.clone().or(pki.profile.take());
         pki.leaf_validity = self.leaf_validity.clone().or(pki.leaf_validity.take());
         pki.ca_validity = self.ca_validity.clone().or(pki.ca_validity.take());
         pki.extra_names.extend(self.extra_name.iter().cloned());

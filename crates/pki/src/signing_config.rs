@@ -19,6 +19,8 @@ pub struct SigningConfig {
     file: String,
     default: Entry,
     profiles: Vec<Entry>,
+    /// The profile that the operator has chosen for every kind of certificate.
+    pub(super) chosen: Option<String>,
 }
 
 /// A profile, or why it can't be used here.
@@ -42,7 +44,7 @@ pub enum ProfileError {
         known: Vec<String>,
     },
     /// A kind of certificate has no profile, and none serves all kinds.
-    #[error("{file} has no profile {wanted:?}; it has {}: copy one of them under that name", list(.known))]
+    #[error("{file} has no profile {wanted:?}; it has {}: choose one with pki.profile or --profile", list(.known))]
     NoneForKind {
         /// The configuration's file.
         file: String,
@@ -146,14 +148,17 @@ impl SigningConfig {
         Ok(self.with_inherited(entry.profile.clone()))
     }
 
-    /// Returns the profile for a kind: the [catch-all profile] if there is one, otherwise the
-    /// profile with that kind's name.
+    /// Returns the profile for a kind: the one that the operator has chosen, else the
+    /// [catch-all profile], else the profile with that kind's name.
     ///
     /// # Errors
     /// As [`SigningConfig::profile`].
     ///
     /// [catch-all profile]: SigningConfig::catch_all_profile
     pub fn profile_for(&self, kind: CertificateKind) -> Result<Profile, ProfileError> {
+        if let Some(chosen) = &self.chosen {
+            return self.profile(chosen);
+        }
         let wanted = kind.profile();
         match self.profile(self.catch_all_profile().unwrap_or(wanted)) {
             Err(ProfileError::Unknown { file, known, .. }) => Err(ProfileError::NoneForKind {
@@ -242,6 +247,7 @@ fn signing_section(
         file: file.to_owned(),
         default,
         profiles,
+        chosen: None,
     })
 }
 
@@ -345,7 +351,7 @@ mod tests {
         let error = error.profile_for(CertificateKind::Peer).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "c.json has no profile \"peer\"; it has a, b: copy one of them under that name"
+            "c.json has no profile \"peer\"; it has a, b: choose one with pki.profile or --profile"
         );
         let config = parse(&beside.replace("\"b\"", "\"etcd\"")).unwrap().value;
         assert_eq!(

@@ -103,14 +103,28 @@ impl TemplateSet {
         directory: &str,
         strictness: Strictness,
     ) -> Result<Parsed<Self>, TemplateFinding> {
+        Self::parse_with_profile(own, directory, None, strictness)
+    }
+
+    /// As [`TemplateSet::parse`]. If a `profile` is named, it signs every kind of certificate.
+    ///
+    /// # Errors
+    /// Returns the first finding that makes a file unusable.
+    pub fn parse_with_profile(
+        own: &BTreeMap<String, Vec<u8>>,
+        directory: &str,
+        profile: Option<&str>,
+        strictness: Strictness,
+    ) -> Result<Parsed<Self>, TemplateFinding> {
         let source = Source {
             own,
             directory,
             strictness,
         };
         let mut warnings = source.unread()?;
-        let config = source.read(CONFIG_NAMES, &mut warnings, SigningConfig::parse)?;
-        if let Some(finding) = source.only_profile(&config) {
+        let mut config = source.read(CONFIG_NAMES, &mut warnings, SigningConfig::parse)?;
+        config.chosen = profile.map(str::to_owned);
+        if let Some(finding) = source.only_profile(&config).filter(|_| profile.is_none()) {
             match strictness {
                 Strictness::Strict => return Err(finding),
                 Strictness::Lenient => warnings.push(finding),

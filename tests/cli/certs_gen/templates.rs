@@ -468,3 +468,28 @@ fn default_alone_issues_everything_as_cfssl_does() {
     let ours = "pki/nodes/m1/apiserver-etcd-client.crt";
     compare(&sandbox, "default alone", ours, "own/client.pem");
 }
+
+#[test]
+fn one_of_several_profiles_can_be_chosen() {
+    let sandbox = Sandbox::with_state();
+    let profile = |usage| {
+        format!(r#"{{"expiry": "8760h", "usages": ["signing", "server auth", "{usage}"]}}"#)
+    };
+    let config = format!(
+        r#"{{"signing": {{"default": {{"expiry": "8760h"}}, "profiles": {{"www": {}, "kubernetes": {}}}}}}}"#,
+        profile("code signing"),
+        profile("client auth")
+    );
+    sandbox.file("own/ca-config.json", &config);
+    for (flags, said) in [
+        ("", "choose one with pki.profile or --profile"),
+        ("--profile k8s", "has no profile \"k8s\""),
+    ] {
+        let run = generate(&sandbox, flags);
+        assert!(run.code != 0 && run.stderr.contains(said), "{}", run.all());
+        assert!(!sandbox.has("pki"));
+    }
+    expect(0, generate(&sandbox, "--profile kubernetes --strict"));
+    let usages = "x509 -noout -ext extendedKeyUsage -in pki/nodes/m1/etcd/peer.crt";
+    assert!(openssl_ok(&sandbox, usages).contains("Client Authentication"));
+}

@@ -89,6 +89,7 @@ const PKI: &[&str] = &[
     "files",
     "ca",
     "templates",
+    "profile",
     "keyAlgorithm",
     "leafValidity",
     "caValidity",
@@ -372,6 +373,7 @@ fn pki(reader: &mut Reader<'_>, root: &Section<'_>) -> PkiSpec {
     pki.ca = section.get("ca").and_then(|item| ca_files(reader, item));
     pki.templates = section.text(reader, "templates").map(PathBuf::from);
     pki.key_algorithm = section.choice(reader, "keyAlgorithm", &algorithms);
+    pki.profile = section.text(reader, "profile");
     pki.leaf_validity = section.text(reader, "leafValidity");
     pki.ca_validity = section.text(reader, "caValidity");
     pki.extra_names = texts(reader, &section, "extraNames");

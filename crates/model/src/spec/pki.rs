@@ -25,6 +25,9 @@ pub struct PkiSpec {
     pub ca: Option<CaFiles>,
     /// Directory with cfssl templates that replace the embedded ones. Relative to the cluster file.
     pub templates: Option<PathBuf>,
+    /// The profile of the templates that signs every certificate, instead of one for each kind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
     /// Algorithm of generated keys, unless a template says otherwise.
     pub key_algorithm: Option<KeyAlgorithm>,
     /// Lifetime of leaves such as `8760h`, `5y`, unless a template says otherwise.
@@ -136,6 +139,7 @@ impl Default for PkiSpec {
             files: PkiFiles::default(),
             ca: None,
             templates: None,
+            profile: None,
             key_algorithm: None,
             leaf_validity: None,
             ca_validity: None,

@@ -321,6 +321,9 @@ fn pki(text: &mut Text, pki: &PkiSpec) {
         pki.templates.as_deref().map(path),
         "pki-templates",
     );
+    if let Some(profile) = &pki.profile {
+        text.field("profile", scalar(profile), false);
+    }
     let algorithm = pki.key_algorithm.unwrap_or_default();
     text.field("keyAlgorithm", algorithm, pki.key_algorithm.is_none());
     text.optional(

@@ -100,6 +100,7 @@ fn spec_for_node(spec: &ClusterSpec) -> ClusterSpec {
         (member.root, member.ssh) = (None, None);
     }
     (spec.pki.ca, spec.pki.templates, spec.ssh) = (None, None, SshSpec::default());
+    spec.pki.profile = None;
     // These files stay on the operator's machine.
     (spec.kubeadm.config, spec.addons) = (None, Vec::new());
     spec.pki.dir.clone_from(&spec.pki.host_dir);

@@ -38,7 +38,7 @@ pub(crate) fn load_templates(
     let shown = directory
         .map(|directory| directory.display().to_string())
         .unwrap_or_default();
-    let parsed = TemplateSet::parse(&own, &shown, strictness)?;
+    let parsed = TemplateSet::parse_with_profile(&own, &shown, pki.profile.as_deref(), strictness)?;
     let defaults = TemplateDefaults {
         key_algorithm: pki.key_algorithm,
         leaf_validity: lifetime("pki.leafValidity", pki.leaf_validity.as_deref())?,

@@ -256,6 +256,7 @@ prop_compose! {
         spec.pki.key_algorithm = algorithm;
         spec.pki.dir = texts.0.into();
         spec.pki.ca = texts.2.map(|key| CaFiles { cert: "c".into(), key: format!("{key}.key").into() });
+        spec.pki.profile = Some(texts.1.clone());
         spec.pki.templates = Some(texts.1.into());
         spec.apiserver.port = ports.3;
         spec.apiserver.extra_args = spec.etcd.extra_args.clone();
