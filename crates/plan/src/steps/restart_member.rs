@@ -359,7 +359,9 @@ impl RestartMember {
                     .until(format!("the restart of {unit}"), is_replaced)
                     .await
             }
-            None => static_pod::start(&context.hosts, node, &self.file.path, progress).await,
+            None => {
+                static_pod::start_after_stop(&context.hosts, node, &self.file.path, progress).await
+            }
         }
     }
 }

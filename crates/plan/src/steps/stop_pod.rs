@@ -63,7 +63,7 @@ impl Operation for StopPod {
 
     async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
         undo_stop(context, on, self)?;
-        static_pod::start(&context.hosts, context.node(on)?, &self.path, &drop).await
+        static_pod::start_after_stop(&context.hosts, context.node(on)?, &self.path, &drop).await
     }
 }
 

@@ -77,13 +77,18 @@ pub(super) async fn change<T>(
     let old = before.as_ref().map(|text| Pod::of(node, path, text));
     let old = old.transpose()?.flatten();
     let running = old.as_ref().map_or(Ok(Vec::new()), Pod::processes)?;
+    // Without a manifest, an earlier step may just have stopped the pod.
+    let may_start_again = old.as_ref().map_or(Ok(true), Pod::lingers)?;
     let done = edit()?;
-    if let Some(old) = old
-        && manifest_at(node, path)? != before
-    {
+    let is_changed = manifest_at(node, path)? != before;
+    if let Some(old) = old.filter(|_| is_changed) {
         end(hosts, &old, &running, progress).await?;
     }
-    start(hosts, node, path, progress).await?;
+    if is_changed && may_start_again {
+        start_after_stop(hosts, node, path, progress).await?;
+    } else {
+        start(hosts, node, path, progress).await?;
+    }
     Ok(done)
 }
 
@@ -103,6 +108,9 @@ pub(super) async fn stop(
 }
 
 /// Makes the kubelet start the manifest that is at `path`. Does nothing for other files.
+///
+/// Any new log is taken for that of the new pod. So the old pod must be gone, or have other
+/// arguments; otherwise use [`start_after_stop`].
 pub(super) async fn start(
     hosts: &Hosts,
     node: &Node,
@@ -115,7 +123,7 @@ pub(super) async fn start(
     .await
 }
 
-/// As [`start`], after [`stop`] has removed the manifest of the same pod. The kubelet may have been
+/// As [`start`], after a manifest of the same pod was removed or replaced. The kubelet may have been
 /// about to start that pod, so a process or a log does not show that it has read the new manifest.
 pub(super) async fn start_after_stop(
     hosts: &Hosts,
@@ -146,6 +154,9 @@ type Observer = fn(&Pod<'_>) -> Result<Appearance, FileError>;
 fn appearance_after_stop(pod: &Pod<'_>) -> Result<Appearance, FileError> {
     if pod.has_new_instance()? || explain::has_crashed(pod) {
         return Ok(Appearance::Yes);
+    }
+    if !pod.shows_processes()? {
+        return Ok(pod.has_appeared()?.into());
     }
     // The kubelet uses the old directory again for a manifest that it has had before.
     let processes = pod.processes()?;

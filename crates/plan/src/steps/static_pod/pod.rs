@@ -129,6 +129,11 @@ impl<'a> Pod<'a> {
         Ok(found)
     }
 
+    /// False for a root directory that is mounted without its `/proc`.
+    pub(super) fn shows_processes(&self) -> Result<bool, FileError> {
+        Ok(self.node.host.can_run() || readable(stat::exists(self.node.path("/proc/1")))?)
+    }
+
     /// Its processes whose arguments differ from the manifest's.
     pub(super) fn outdated(&self) -> Result<Vec<Process>, FileError> {
         let mut found = self.processes()?;

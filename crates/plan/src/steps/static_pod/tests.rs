@@ -7,6 +7,8 @@ use jiff::Timestamp;
 
 use super::*;
 use crate::context::Context;
+use crate::step::Outcome;
+use crate::steps::{Operation, StopPod};
 
 const PATH: &str = "/etc/kubernetes/manifests/etcd.yaml";
 
@@ -160,4 +162,35 @@ fn a_stopped_pod_that_the_kubelet_starts_once_more_is_not_the_new_one() {
     assert_eq!(appearance(), Appearance::Undecided);
     host.log("etcd-m1", "bb", 60, "");
     assert_eq!(appearance(), Appearance::Yes);
+}
+
+#[tokio::test]
+async fn no_step_takes_the_log_of_a_stopped_pod_for_the_start_of_its_manifest() {
+    let host = Host::new("--same");
+    host.log("etcd-m1", "aa", 60, "ready to serve");
+    let directory = host.0.path().join("var/log/pods/kube-system_etcd-m1_aa");
+    let directory = std::fs::File::open(directory).unwrap();
+    directory.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    let context = Context {
+        nodes: vec![host.1.clone()],
+        ..Context::default()
+    };
+    let (path, text) = (Path::new(PATH), manifest("etcd", "--same"));
+    let stop = StopPod {
+        path: path.to_owned(),
+        mode: 0o644,
+        contents: text.clone(),
+        old_data: None,
+    };
+    let undo = stop.undo(&context, "m1", &Outcome::Plain);
+    assert!(tokio::time::timeout(INTERVAL * 2, undo).await.is_err());
+
+    files::remove(host.1.path(path)).unwrap();
+    let write = || Ok(host.write(PATH, &text));
+    let put_back = change(&context.hosts, &host.1, path, &drop, write);
+    assert!(tokio::time::timeout(INTERVAL * 2, put_back).await.is_err());
+
+    // If the host shows no processes, the log is all that there is to go by.
+    std::fs::remove_dir_all(host.0.path().join("proc")).unwrap();
+    assert_eq!(appearance_after_stop(&host.pod()).unwrap(), Appearance::Yes);
 }
