@@ -17,18 +17,42 @@ use crate::remote::Request;
 /// # Errors
 /// The file can't be read, or the copy can't be written.
 pub fn copy(from: &HostPath, to: &HostPath, mode: u32) -> Result<(), FileError> {
+    deliver(to, mode, |recipient| match from.remote() {
+        Some((host, path)) => {
+            let request = Request::ReadEncrypted(path.to_owned(), recipient);
+            Ok(host.request::<()>(&request, &[])?.1)
+        }
+        None => read_encrypted(from.path(), &recipient),
+    })
+}
+
+/// As [`copy`], for contents that are in no file. They hold a key from the file `origin`, as a
+/// placeholder if that is on a remote host.
+///
+/// # Errors
+/// That host no longer has the key, or the file can't be written.
+pub fn send(origin: &HostPath, contents: &[u8], to: &HostPath, mode: u32) -> Result<(), FileError> {
+    deliver(to, mode, |recipient| match origin.remote() {
+        Some((host, path)) => {
+            let request = Request::Encrypt(path.to_owned(), recipient);
+            Ok(host.request::<()>(&request, contents)?.1)
+        }
+        None => encrypt(origin.path(), contents, &recipient),
+    })
+}
+
+/// Writes what `encrypt_for` has encrypted for the host of `to`.
+fn deliver(
+    to: &HostPath,
+    mode: u32,
+    encrypt_for: impl FnOnce(String) -> Result<Vec<u8>, FileError>,
+) -> Result<(), FileError> {
     let local = Identity::generate();
     let recipient = to.dispatch(
         |_| Request::Recipient,
         |_| Ok(local.to_public().to_string()),
     )?;
-    let encrypted = match from.remote() {
-        Some((host, path)) => {
-            let request = Request::ReadEncrypted(path.to_owned(), recipient);
-            host.request::<()>(&request, &[])?.1
-        }
-        None => read_encrypted(from.path(), &recipient)?,
-    };
+    let encrypted = encrypt_for(recipient)?;
     match to.remote() {
         Some((host, path)) => {
             let request = Request::WriteEncrypted(path.to_owned(), mode);
@@ -39,9 +63,13 @@ pub fn copy(from: &HostPath, to: &HostPath, mode: u32) -> Result<(), FileError> 
 }
 
 pub(crate) fn read_encrypted(path: &Path, recipient: &str) -> Result<Vec<u8>, FileError> {
-    let contents = Zeroizing::new(files::read(path)?);
+    encrypt(path, &Zeroizing::new(files::read(path)?), recipient)
+}
+
+/// Errors name `path`, from which the contents come.
+pub(crate) fn encrypt(path: &Path, contents: &[u8], recipient: &str) -> Result<Vec<u8>, FileError> {
     let recipient = recipient.parse::<Recipient>().map_err(io::Error::other);
-    let encrypted = recipient.and_then(|it| age::encrypt(&it, &contents).map_err(io::Error::other));
+    let encrypted = recipient.and_then(|it| age::encrypt(&it, contents).map_err(io::Error::other));
     encrypted.map_err(failed("encrypt", path))
 }
 

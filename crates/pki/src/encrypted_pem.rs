@@ -1,4 +1,4 @@
-//! Decrypts passphrase-protected private keys.
+//! Decrypts and encrypts passphrase-protected private keys.
 //!
 //! Invariant: decrypted bytes are only kept in buffers that are wiped, and the key derivation cost
 //! (iterations, memory) is bounded. Two formats are supported: PKCS#8 EncryptedPrivateKeyInfo with
@@ -25,6 +25,21 @@ const MAX_SCRYPT_BYTES: u64 = 256 * 1024 * 1024;
 
 /// Maximum scrypt parallelization. The lanes are computed sequentially.
 const MAX_SCRYPT_LANES: u16 = 16;
+
+/// PBKDF2 iterations for the keys that etcdha encrypts: far more than OpenSSL's default, so that
+/// guessing a passphrase is slow.
+const ITERATIONS: u32 = 600_000;
+
+/// Encrypts PKCS#8 to an `ENCRYPTED PRIVATE KEY`, with PBKDF2 and AES-256-CBC as
+/// `openssl pkcs8 -topk8` does. Returns `None` if the crypto library fails.
+pub(crate) fn encrypt_pkcs8(plain: &[u8], passphrase: &str) -> Option<pkcs8::SecretDocument> {
+    let (mut salt, mut iv) = ([0; 16], [0; 16]);
+    aws_lc_rs::rand::fill(&mut salt).ok()?;
+    aws_lc_rs::rand::fill(&mut iv).ok()?;
+    let scheme = pbes2::Parameters::pbkdf2_sha256_aes256cbc(ITERATIONS, &salt, &iv).ok()?;
+    let info = pkcs8::PrivateKeyInfo::try_from(plain).ok()?;
+    info.encrypt_with_params(scheme, passphrase).ok()
+}
 
 /// Decrypts an `ENCRYPTED PRIVATE KEY` to PKCS#8.
 pub(crate) fn decrypt_pkcs8(

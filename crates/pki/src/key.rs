@@ -274,6 +274,22 @@ impl PrivateKey {
         }
     }
 
+    /// As [`PrivateKey::to_pem`], but encrypted with a passphrase. A remote key is encrypted on its
+    /// host.
+    pub fn to_encrypted_pem(&self, passphrase: &str) -> Result<Zeroizing<String>, KeyError> {
+        match &self.secret {
+            Secret::Local(_, pkcs8) => encrypted_pem::encrypt_pkcs8(pkcs8, passphrase)
+                .map(|encrypted| pem_encode("ENCRYPTED PRIVATE KEY", encrypted.as_bytes()))
+                .ok_or_else(|| KeyError::Library {
+                    kind: self.kind().to_string(),
+                }),
+            Secret::Remote(key, host) => {
+                let encrypted = host.encrypt(key, passphrase).map_err(remote::key_error)?;
+                Ok(Zeroizing::new(encrypted.to_block() + "\n"))
+            }
+        }
+    }
+
     /// Returns the key as unencrypted PKCS#8 DER, or an empty slice for a remote key.
     pub fn to_pkcs8_der(&self) -> &[u8] {
         match &self.secret {

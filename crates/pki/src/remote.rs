@@ -11,6 +11,9 @@ pub trait RemoteKeyOps: Send + Sync {
 
     /// Decrypts a key with its passphrase. The returned key can sign.
     fn open(&self, key: &RemoteKey, passphrase: &str) -> Result<RemoteKey, String>;
+
+    /// Encrypts a key that can sign with a passphrase.
+    fn encrypt(&self, key: &RemoteKey, passphrase: &str) -> Result<RemoteKey, String>;
 }
 
 /// Converts the message of a host.

@@ -1,4 +1,4 @@
-//! Generates private keys on the hosts that use them, and decrypts encrypted ones there.
+//! Generates private keys on the hosts that use them, and encrypts and decrypts them there.
 
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ pub(super) const JOB: &str = "key";
 enum KeyRequest {
     Generate(KeyAlgorithm),
     Decrypt(Box<RemoteKey>, String),
+    Encrypt(Box<RemoteKey>, String),
 }
 
 /// Generates a key on the host of `path`.
@@ -62,6 +63,13 @@ impl RemoteKeyOps for KeyHolder {
             &KeyRequest::Decrypt(Box::new(key.clone()), passphrase.to_owned()),
         )
     }
+
+    fn encrypt(&self, key: &RemoteKey, passphrase: &str) -> Result<RemoteKey, String> {
+        call(
+            &self.0,
+            &KeyRequest::Encrypt(Box::new(key.clone()), passphrase.to_owned()),
+        )
+    }
 }
 
 fn call(host: &RemoteHost, request: &KeyRequest) -> Result<RemoteKey, String> {
@@ -82,20 +90,33 @@ pub(super) fn serve_job(job: &Job<'_>) -> JobResult {
 }
 
 fn handle(store: &KeyStore, request: KeyRequest) -> Result<RemoteKey, String> {
-    let key = match request {
-        KeyRequest::Generate(algorithm) => PrivateKey::generate(algorithm),
+    let load = |key: &RemoteKey, passphrase: Option<&str>| {
+        let found = keys::key_bytes(store, key).map_err(|error| error.to_string())?;
+        PrivateKey::from_pem(&found, passphrase).map_err(|error| error.to_string())
+    };
+    let (label, pem) = match request {
+        KeyRequest::Generate(algorithm) => {
+            let key = PrivateKey::generate(algorithm).map_err(|error| error.to_string())?;
+            ("PRIVATE KEY", key.to_pem())
+        }
         KeyRequest::Decrypt(key, passphrase) => {
             let passphrase = Zeroizing::new(passphrase);
-            let found = keys::key_bytes(store, &key).map_err(|error| error.to_string())?;
-            PrivateKey::from_pem(&found, Some(&passphrase))
+            ("PRIVATE KEY", load(&key, Some(&passphrase))?.to_pem())
+        }
+        KeyRequest::Encrypt(key, passphrase) => {
+            let passphrase = Zeroizing::new(passphrase);
+            let pem = load(&key, None)?.to_encrypted_pem(&passphrase);
+            (
+                "ENCRYPTED PRIVATE KEY",
+                pem.map_err(|error| error.to_string())?,
+            )
         }
     };
-    let pem = key.map_err(|error| error.to_string())?.to_pem();
     // The digest that its file will have.
     let file = sha256(pem.as_bytes());
     Ok(register(
         store,
-        "PRIVATE KEY",
+        label,
         pem.trim_end().as_bytes(),
         None,
         Some(file),
@@ -103,7 +124,7 @@ fn handle(store: &KeyStore, request: KeyRequest) -> Result<RemoteKey, String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::ffi::OsString;
     use std::os::unix::net::UnixStream;
 
@@ -119,7 +140,7 @@ mod tests {
     use crate::AgentState;
 
     /// This machine as a remote host.
-    fn remote_host() -> Host {
+    pub(crate) fn remote_host() -> Host {
         let (client_end, agent_end) = UnixStream::pair().unwrap();
         let from = agent_end.try_clone().unwrap();
         thread::spawn(move || {

@@ -120,6 +120,8 @@ pub(crate) enum Request {
     Recipient,
     /// [`transfer::read_encrypted`].
     ReadEncrypted(PathBuf, String),
+    /// [`transfer::encrypt`], of the frame's bytes with the keys in place of their placeholders.
+    Encrypt(PathBuf, String),
     /// [`transfer::write_encrypted`].
     WriteEncrypted(PathBuf, u32),
 }
@@ -184,6 +186,10 @@ impl Request {
             Self::Read(path) => return read_response(store, &path),
             Self::ReadEncrypted(path, recipient) => {
                 return Ok((encode(&()), transfer::read_encrypted(&path, &recipient)?));
+            }
+            Self::Encrypt(path, recipient) => {
+                let encrypted = transfer::encrypt(&path, &contents(&path)?, &recipient)?;
+                return Ok((encode(&()), encrypted));
             }
             Self::ReadPart(path, offset, length) => {
                 return Ok((encode(&()), files::read_part(&path, offset, length)?));
