@@ -12,7 +12,7 @@ use etcdha_plan::certificate_file::Chain;
 use etcdha_plan::{Starter, Step};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::{Certificates, EtcdSetup, Expiring, Expiry};
+use crate::{Certificates, EtcdSetup, Expiring, Expiry, Fact};
 
 /// New certificates are valid from this long ago, so clocks may differ by less.
 pub const BACKDATE: SignedDuration = Certificates::CLOCK_TOLERANCE;
@@ -166,6 +166,8 @@ pub struct CertificateUse {
     pub clocks: Vec<(NodeName, Option<SignedDuration>)>,
     /// The steps of the latest renewal that was to restart programs which an expiry had stopped.
     pub earlier_revival: Vec<Step>,
+    /// The CAs in the ConfigMap `cluster-info`. Only `certs renew-ca` collects them.
+    pub cluster_info: Fact<Chain>,
     /// The kubeconfig that the operator has named.
     pub kubeconfig: Option<PathBuf>,
     /// The lifetimes that the cluster file asks for.
@@ -231,7 +233,8 @@ pub struct RotationState {
     pub old_leaves: Vec<CertificateFacts>,
     /// The step that stores this state. A rotation that is under way has none.
     pub begin: Option<Step>,
-    /// The step that installs the new key, and a note for each key that it replaces.
+    /// The step that installs the new key, and notes on the keys that it replaces and on the
+    /// passphrase.
     pub install: (Step, Vec<String>),
     /// The step that removes this state.
     pub end: Step,

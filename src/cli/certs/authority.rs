@@ -9,6 +9,7 @@ use etcdha_workflow::{Cluster, ObserveError, cert_lifetime};
 use jiff::SignedDuration;
 
 use super::issue::absolute;
+use super::renewal_result::{self, Wording};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::maintenance::Results;
@@ -47,7 +48,8 @@ pub(super) struct RenewCaArgs {
 /// of members and apiservers keep their keys, and are signed by the new CA. Members and apiservers
 /// restart once, in turn. If the old key is lost, or the old CA has pathlen 0, it takes two runs
 /// with a round of restarts each. Every complete rotation makes another CA. The old key is kept
-/// beside the new one, as NAME.etcdha-before-HASH.
+/// beside the new one, as NAME.etcdha-before-HASH. If it is encrypted, set its passphrase in
+/// ETCDHA_CA_PASSPHRASE; the new key gets the same one.
 ///
 /// Examples:
 ///   $ etcdha certs rotate-ca
@@ -93,10 +95,11 @@ pub(super) fn observe(spec: &Cluster) -> Result<CertificateUse, ObserveError> {
 pub(super) fn renew(args: &RenewCaArgs, session: &Session, output: &Output) -> Outcome {
     let command = connect(&args.rolling, session, output)?;
     let request = args.rolling.request(&command.spec, session);
-    command.run(
-        Results {
-            done: "The CAs are renewed, with the same keys.",
-            unneeded: "no CA would last longer",
+    renewal_result::run(
+        &command,
+        &Wording {
+            done: "The CAs are renewed, with the same keys",
+            each: "CA",
         },
         async {
             cert_lifetime::renew_authorities(
@@ -120,15 +123,19 @@ pub(super) fn rotate(args: &RotateCaArgs, session: &Session, output: &Output) ->
     let request = args.rolling.request(&command.spec, session);
     block_on(async {
         let planning = async {
-            cert_lifetime::rotate(&request, &observe(&request.spec)?, options, &command.access)
-                .await
+            let (found, passphrase) = (observe(&request.spec)?, secrets::ca_passphrase());
+            let passphrase = passphrase.as_deref().map(String::as_str);
+            cert_lifetime::rotate(&request, &found, options, passphrase, &command.access).await
         };
         let (planned, access) = Box::pin(planning).await.map_err(etcd::observe_error)?;
         command.access = access;
-        let done = if planned.is_last {
-            "The CA is replaced, and the members no longer trust the old one."
-        } else {
-            "The members have certificates of the new CA."
+        let done = match (planned.is_last, planned.is_for_peers) {
+            (true, false) => "The CA is replaced, and the members no longer trust the old one.",
+            (true, true) => {
+                "The CA for peers is replaced, and the members no longer trust the old one."
+            }
+            (false, false) => "The members have certificates of the new CA.",
+            (false, true) => "The members have certificates of the new CA for peers.",
         };
         let results = Results {
             done,

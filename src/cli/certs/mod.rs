@@ -11,6 +11,7 @@ mod facts;
 mod r#gen;
 mod issue;
 mod renew;
+mod renewal_result;
 mod revoke;
 mod show;
 mod sign;

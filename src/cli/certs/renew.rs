@@ -12,10 +12,10 @@ use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 
 use super::Location;
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
+use super::renewal_result::{self, Wording};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::{self, ThisHost, load_or_read_host};
 use crate::cli::error::{CliError, Outcome};
-use crate::cli::maintenance::Results;
 use crate::cli::maintenance::{Maintenance, RollingArgs};
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -159,10 +159,12 @@ fn all(args: &RenewArgs, spec: Cluster, session: &Session, output: &Output) -> O
     let (request, common) = (args.rolling.request(&spec, session), &args.rolling.common);
     let access = etcd::access(&common.etcd, Some(&spec))?;
     let command = Maintenance::new(spec, access, common.change, session, output);
-    command.run(
-        Results {
-            done: "The certificates are renewed, and their programs use them.",
-            unneeded: "no certificate would last longer",
+    let selection = selection(&args.nodes, args.within);
+    renewal_result::run(
+        &command,
+        &Wording {
+            done: &format!("The certificates{selection} are renewed, and their programs use them"),
+            each: &format!("certificate{selection}"),
         },
         async {
             let observed = super::authority::observe(&request.spec)?;
@@ -177,4 +179,17 @@ fn all(args: &RenewArgs, spec: Cluster, session: &Session, output: &Output) -> O
             .await
         },
     )
+}
+
+/// Returns the words that follow "certificates" if only some are to be renewed.
+fn selection(nodes: &[NodeName], within: Option<i64>) -> String {
+    let mut words = String::new();
+    if !nodes.is_empty() {
+        let names = Vec::from_iter(nodes.iter().map(NodeName::as_str));
+        words += &format!(" of {}", names.join(", "));
+    }
+    if let Some(days) = within {
+        words += &format!(" with less than {days}d left");
+    }
+    words
 }

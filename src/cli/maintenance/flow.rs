@@ -193,10 +193,11 @@ impl<'a> Maintenance<'a> {
         })?
     }
 
-    async fn check(
+    /// Plans, and shows that as progress.
+    pub(in crate::cli) async fn check<T>(
         &self,
-        planning: impl Future<Output = Result<Plan, ObserveError>>,
-    ) -> Result<Plan, CliError> {
+        planning: impl Future<Output = Result<T, ObserveError>>,
+    ) -> Result<T, CliError> {
         let checking = self.output.progress("checking the cluster");
         let plan = Box::pin(planning).await;
         if matches!(plan, Ok(_) | Err(ObserveError::Refused(_))) {

@@ -8,6 +8,7 @@ use etcdha_pki::inspect::{CertificateFacts, certificates};
 use etcdha_testbed::{Host, capture, run};
 
 use super::{discovered, with_kills};
+use crate::operator::expect_code;
 use crate::support::json;
 use crate::takeover::fixture::{Installed, NAMES, assert_has, etcdha, shell};
 use crate::takeover::layouts::Layout;
@@ -110,14 +111,49 @@ fn other_clients_get_time_and_a_lost_key_is_replaced() {
     );
     drop(other);
     copy_client(e2);
-    etcdha(hosts, 0, "certs rotate-ca --keep-old --yes");
+    let e1 = hosts.host("e1");
+    let openssl_pkey = |flags: &[&str], file: &str| {
+        let mut command = Command::new("openssl");
+        command
+            .args(["pkey", "-in"])
+            .arg(e1.path(PKI).join(file))
+            .args(flags);
+        capture(&mut command).unwrap().stdout
+    };
+    let encrypted = openssl_pkey(&["-aes256", "-passout", "pass:sesame"], "ca.key");
+    e1.write(&format!("{PKI}/ca.key"), &encrypted).unwrap();
+    shell(e1, &format!("chmod 600 {PKI}/ca.key"));
+    let with_passphrase = |code, line: &str| {
+        let arguments = Vec::from_iter(line.split(' '));
+        let mut command = hosts.etcdha(&arguments);
+        command.env("ETCDHA_CA_PASSPHRASE", "sesame");
+        let output = expect_code(command, code, &arguments);
+        output.stdout + &output.stderr
+    };
+    assert_has(
+        &etcdha(hosts, 3, "certs rotate-ca --yes"),
+        "ETCDHA_CA_PASSPHRASE",
+    );
+    with_passphrase(0, "certs rotate-ca --keep-old --yes");
     assert!(old_client_works(e2, "/root/old"));
     assert_has(
-        &etcdha(hosts, 0, "certs rotate-ca --keep-old"),
+        &with_passphrase(0, "certs rotate-ca --keep-old"),
         "Nothing to do",
     );
-    assert_has(&etcdha(hosts, 3, "certs renew --yes"), "[ca-rotating]");
-    etcdha(hosts, 0, "certs rotate-ca --yes");
+    assert_has(&with_passphrase(3, "certs renew --yes"), "[ca-rotating]");
+    shell(
+        e1,
+        &format!("grep -q 'BEGIN ENCRYPTED' {PKI}/ca-rotation.pem"),
+    );
+    with_passphrase(0, "certs rotate-ca --yes");
+    shell(
+        e1,
+        &format!("grep -q 'BEGIN ENCRYPTED' {PKI}/ca.key && ! grep -r sesame /var/lib/etcdha"),
+    );
+    let new_key = openssl_pkey(&["-passin", "pass:sesame"], "ca.key");
+    assert!(new_key.contains("BEGIN PRIVATE KEY"));
+    e1.write(&format!("{PKI}/ca.key"), &new_key).unwrap();
+    shell(e1, &format!("chmod 600 {PKI}/ca.key"));
     assert_rotated(&cluster, &old);
 
     let old = read(e2, "ca.crt").remove(0);

@@ -27,10 +27,10 @@ pub(super) fn plan(
             issue::plan(&planning(inventory, options, request)?, facts)
         }
         CertificateRequest::RenewAll { names, within } => {
-            Ok(renew::plan_all(&renewal()?, names, *within)?)
+            Ok(renew::plan_all(&renewal()?, names, *within)?.plan)
         }
         CertificateRequest::RenewCa { validity } => {
-            Ok(renew::plan_authorities(&renewal()?, *validity)?)
+            Ok(renew::plan_authorities(&renewal()?, *validity)?.plan)
         }
         CertificateRequest::RotateCa(rotation) => Ok(rotate::plan(&renewal()?, *rotation)?.plan),
     }

@@ -1,6 +1,8 @@
 //! Collects the facts for the commands that change all certificates of a cluster, and plans them.
 
+mod cluster_info;
 mod observe;
+mod protection;
 pub mod requests;
 mod rotation;
 
@@ -12,13 +14,14 @@ use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::certificate_file::pem;
-use etcdha_plan::{Action, Plan, Step};
+use etcdha_plan::{Action, Step};
+use etcdha_planner::commands::cert_lifetime::renew::{self, Renewed};
 use etcdha_planner::commands::cert_lifetime::rotate::{self, Planned};
-use etcdha_planner::commands::cert_lifetime::{Renewal, Stop, ensure_intact, renew};
+use etcdha_planner::commands::cert_lifetime::{Renewal, Stop, ensure_intact};
 use etcdha_planner::request::RotateOptions;
 use jiff::SignedDuration;
 
-use self::rotation::Rotation;
+use self::rotation::{KeySteps, Rotation};
 use crate::ObserveError;
 use crate::certs::rotation_file::rotation_fact;
 use crate::maintenance::{self, RollingRequest};
@@ -72,7 +75,7 @@ pub async fn renew_all(
     within: Option<i64>,
     access: &ClusterAccess,
     run: &Run,
-) -> Result<Plan, ObserveError> {
+) -> Result<Renewed, ObserveError> {
     let revives =
         |step: &Step| matches!(&step.action, Action::RestartProgram(restart) if restart.in_place);
     let receipts = read_all(&run.receipts())?.receipts.into_iter();
@@ -96,7 +99,11 @@ pub async fn renew_authorities(
     found: &CertificateUse,
     validity: Option<SignedDuration>,
     access: &ClusterAccess,
-) -> Result<Plan, ObserveError> {
+) -> Result<Renewed, ObserveError> {
+    let found = &CertificateUse {
+        cluster_info: Fact::of(cluster_info::read_authorities(request).await),
+        ..found.clone()
+    };
     let plan = |renewal: &Renewal<'_>| renew::plan_authorities(renewal, validity);
     plan_with_members(request, inventory_of(request, found), access, plan).await
 }
@@ -109,18 +116,20 @@ pub async fn rotate(
     request: &RollingRequest,
     found: &CertificateUse,
     options: RotateOptions,
+    passphrase: Option<&str>,
     access: &ClusterAccess,
 ) -> Result<(Planned, ClusterAccess), ObserveError> {
     let spec = &request.spec;
     let mut inventory = inventory_of(request, found);
     // No key is made for a rotation that can't begin.
     ensure_intact(&Renewal::of(&inventory, &request.options())?)?;
-    let rotation = Rotation::open(spec, found, options.for_peers)?;
+    let rotation = Rotation::open(spec, found, options.for_peers, passphrase)?;
+    let KeySteps { begin, install } = rotation.key_steps(spec, found)?;
     let both = pem(&[rotation.new.clone(), rotation.old.clone()]);
     let identity = access.tls.as_ref().and_then(|tls| tls.identity.as_ref());
     inventory.rotation_state = Fact::Known(RotationState {
-        begin: rotation.begin(),
-        install: rotation.install(spec, found)?,
+        begin,
+        install,
         end: rotation.end(),
         other_clients: rotation::other_clients(spec, found)?,
         left_behind: rotation::left_behind(spec, found, &rotation.old)?,

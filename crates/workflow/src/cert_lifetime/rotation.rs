@@ -1,7 +1,7 @@
 //! The state of a rotation: one file beside the CA's key, from its first step to its last.
 //!
 //! It holds the new key, the new CA, the old CA, and the old leaves, with which the last gate
-//! proves that the old CA is refused.
+//! proves that the old CA is refused. The key is encrypted there if it will be so anywhere.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,13 +24,15 @@ use etcdha_planner::commands::cert_lifetime::draft::cannot_sign;
 use etcdha_planner::commands::cert_lifetime::rotated_ca::{self, unusable};
 use zeroize::Zeroizing;
 
+use super::protection::{Protection, is_protected};
 use crate::certs::inventory::locate;
 use crate::certs::issuing::{load_authority, load_templates};
 use crate::certs::rotation_file::FILE;
-use crate::hosts::ca_location::{is_reachable, rotation_files};
+use crate::hosts::ca_location::{ca_files, is_reachable, rotation_files};
 use crate::{Cluster, ObserveError, Refusal};
 
-pub(super) struct Rotation {
+pub(super) struct Rotation<'a> {
+    passphrase: Option<&'a str>,
     holder: Node,
     /// The declared files on that node.
     files: CaFiles,
@@ -43,13 +45,29 @@ pub(super) struct Rotation {
     pub(super) old_leaves: Vec<CertificateFacts>,
 }
 
-impl Rotation {
+/// Where the new key is installed.
+struct Places {
+    /// The CA's files on the host that holds the rotation's file.
+    own: CaFiles,
+    copies: Vec<(Node, PathBuf)>,
+}
+
+/// The steps that store the new key.
+pub(super) struct KeySteps {
+    /// Writes the rotation's file, unless that exists.
+    pub(super) begin: Option<Step>,
+    /// Installs the key, with the notes on that.
+    pub(super) install: (Step, Vec<String>),
+}
+
+impl<'a> Rotation<'a> {
     /// Reads the rotation that is under way, or prepares one. Its key is then only in the memory of
     /// the host that will store it.
     pub(super) fn open(
         spec: &Cluster,
         observed: &CertificateUse,
         for_peers: bool,
+        passphrase: Option<&'a str>,
     ) -> Result<Self, ObserveError> {
         let declared = rotation_files(spec);
         if !is_reachable(spec, &declared.key) {
@@ -69,7 +87,7 @@ impl Rotation {
         let found = files::read_optional(&file)?.map(Zeroizing::new);
         let (authority, all) = match &found {
             Some(bytes) => (
-                load_authority(&file, &file, None).map_err(|it| cannot_sign(&it))?,
+                load_authority(&file, &file, passphrase).map_err(|why| unreadable(&why))?,
                 chains(bytes).map_err(|it| cannot_sign(&it))?.concat(),
             ),
             None => {
@@ -102,6 +120,7 @@ impl Rotation {
             .zip(all.next())
             .ok_or_else(|| unusable(&format!("{file} lacks the old CA")))?;
         Ok(Self {
+            passphrase,
             holder,
             files: CaFiles { cert, key },
             is_for_peers: rotated_ca::has_other_ca(
@@ -117,63 +136,119 @@ impl Rotation {
         })
     }
 
-    fn step(&self, part: StorePart, text: String) -> Step {
-        let text = Transient::new(SecretBytes(text.into_bytes().into()));
+    fn step(&self, part: StorePart, text: &str) -> Step {
+        let secret = |text: &str| Transient::new(SecretBytes(text.as_bytes().to_vec().into()));
         Step::new(
             &self.holder.name,
             Action::StoreCa(StoreCa {
                 path: self.files.key.with_file_name(FILE),
                 part,
-                text,
+                text: secret(text),
+                passphrase: self.passphrase.map(secret).unwrap_or_default(),
             }),
         )
     }
 
-    pub(super) fn begin(&self) -> Option<Step> {
-        let all = [&[self.new.clone(), self.old.clone()], &self.old_leaves[..]].concat();
-        self.is_new
-            .then(|| self.step(StorePart::Begin, pem(&all) + &self.authority.key().to_pem()))
-    }
-
-    /// Returns the step that installs the new key, and a note for each key that it replaces. The key
-    /// goes wherever the old one is, and to the masters on which kubeadm needs it.
-    pub(super) fn install(
+    /// # Errors
+    /// A key that is to be replaced can't be read, or is encrypted with another passphrase.
+    pub(super) fn key_steps(
         &self,
         spec: &Cluster,
         observed: &CertificateUse,
-    ) -> Result<(Step, Vec<String>), ObserveError> {
-        if self.is_for_peers {
-            return self.install_for_peers(spec, observed);
+    ) -> Result<KeySteps, ObserveError> {
+        let places = if self.is_for_peers {
+            self.places_for_peers(spec, observed)?
+        } else {
+            self.places(spec)?
+        };
+        let protection = self.protection(spec, &places)?;
+        Ok(KeySteps {
+            begin: self.is_new.then(|| self.begin(&protection)).transpose()?,
+            install: self.install(places, &protection)?,
+        })
+    }
+
+    fn protection(&self, spec: &Cluster, places: &Places) -> Result<Protection, ObserveError> {
+        let look = |path: HostPath| is_protected(&path, self.passphrase);
+        let own = look(self.holder.path(&places.own.key))?;
+        let copies = places.copies.iter().map(|(node, key)| look(node.path(key)));
+        let copies = copies.collect::<Result<Vec<_>, _>>()?;
+        let mut related = Vec::new();
+        if own.is_none() {
+            related.push(look(self.holder.path(self.files.key.with_file_name(FILE)))?);
+            if !self.is_for_peers {
+                // This may be another node's copy, which signs in the place of the missing key.
+                related.push(look(spec.hosts.resolve(&ca_files(&spec.pki).key))?);
+            }
         }
-        let CaFiles { cert, key } = self.files.clone();
-        let own_note = self.replacement_note(&self.holder.path(&key), Some(&cert))?;
-        let mut notes = Vec::from_iter(own_note);
+        Ok(Protection::of(own, &copies, &related))
+    }
+
+    fn begin(&self, protection: &Protection) -> Result<Step, Refusal> {
+        let key = self.authority.key();
+        let key = match self.passphrase.filter(|_| protection.is_anywhere()) {
+            Some(passphrase) => key
+                .to_encrypted_pem(passphrase)
+                .map_err(|it| cannot_sign(&it))?,
+            None => key.to_pem(),
+        };
+        let all = [&[self.new.clone(), self.old.clone()], &self.old_leaves[..]].concat();
+        Ok(self.step(StorePart::Begin, &Zeroizing::new(pem(&all) + &key)))
+    }
+
+    fn install(
+        &self,
+        places: Places,
+        protection: &Protection,
+    ) -> Result<(Step, Vec<String>), FileError> {
+        let CaFiles { cert, key } = places.own;
+        let mut notes =
+            Vec::from_iter(self.replacement_note(&self.holder.path(&key), Some(&cert))?);
+        let own = (self.holder.name.to_string(), key.clone());
+        let mut protected = Vec::from_iter(protection.own.then_some(own));
+        let mut copies = Vec::new();
+        for ((node, path), is_protected) in places.copies.into_iter().zip(&protection.copies) {
+            notes.extend(self.replacement_note(&node.path(&path), None)?);
+            let copy = (node.name.to_string(), path);
+            protected.extend(is_protected.then(|| copy.clone()));
+            copies.push(copy);
+        }
+        notes.push(protection.note().to_owned());
+        let part = StorePart::Install {
+            cert,
+            key,
+            copies,
+            protected,
+        };
+        Ok((self.step(part, &self.authority.certificate_pem()), notes))
+    }
+
+    /// The key goes wherever the old one is, and to the masters on which kubeadm needs it.
+    fn places(&self, spec: &Cluster) -> Result<Places, FileError> {
+        let own = self.files.clone();
         let path = spec.pki.host_dir.join(ca_paths_of(&spec.pki).key);
         let mut copies = Vec::new();
-        for member in spec.all_but_workers() {
-            let node = spec.node(member);
+        for node in spec.nodes(spec.all_but_workers()) {
             let is_kubeadms = spec.pki.layout == PkiLayout::Kubeadm
                 && spec.topology == Topology::Stacked
                 && stat::exists(node.path(spec.pki.host_dir.join("ca.key")))?;
-            let is_source = node.host == self.holder.host && path == key;
+            let is_source = node.host == self.holder.host && path == own.key;
             if !is_source && (is_kubeadms || stat::exists(node.path(&path))?) {
-                notes.extend(self.replacement_note(&node.path(&path), None)?);
-                copies.push((member.name.to_string(), path.clone()));
+                copies.push((node, path.clone()));
             }
         }
-        let part = StorePart::Install { cert, key, copies };
-        Ok((self.step(part, self.authority.certificate_pem()), notes))
+        Ok(Places { own, copies })
     }
 
     /// The key of a CA for peers is only looked for beside its certificate on the members, so at least
     /// one of them gets it.
-    fn install_for_peers(
+    fn places_for_peers(
         &self,
         spec: &Cluster,
         observed: &CertificateUse,
-    ) -> Result<(Step, Vec<String>), ObserveError> {
+    ) -> Result<Places, FileError> {
         let mut own = None;
-        let mut places = Vec::new();
+        let mut others = Vec::new();
         for member in spec.etcd_members() {
             let program = observed.programs.get(&(member.name.clone(), ETCD));
             let setup = program.and_then(|program| program.setup.as_ref());
@@ -184,30 +259,25 @@ impl Rotation {
             if node.host == self.holder.host {
                 own = Some(cert.to_owned());
             } else {
-                places.push((node, key_beside(cert)));
+                others.push((node, key_beside(cert)));
             }
         }
-        let mut notes = Vec::new();
         let mut copies = Vec::new();
-        for (node, key) in &places {
+        for (node, key) in &others {
             if stat::exists(node.path(key))? {
-                notes.extend(self.replacement_note(&node.path(key), None)?);
-                copies.push((node.name.to_string(), key.clone()));
+                copies.push((node.clone(), key.clone()));
             }
         }
         if own.is_none() && copies.is_empty() {
-            copies.extend(
-                places
-                    .first()
-                    .map(|(node, key)| (node.name.to_string(), key.clone())),
-            );
+            copies.extend(others.into_iter().next());
         }
         let name = self.new.not_before.strftime("peer-ca-%Y%m%d-%H%M%S.crt");
         let cert = own.unwrap_or_else(|| self.files.key.with_file_name(name.to_string()));
         let key = key_beside(&cert);
-        notes.extend(self.replacement_note(&self.holder.path(&key), Some(&cert))?);
-        let part = StorePart::Install { cert, key, copies };
-        Ok((self.step(part, self.authority.certificate_pem()), notes))
+        Ok(Places {
+            own: CaFiles { cert, key },
+            copies,
+        })
     }
 
     /// Says where the key at `key` is kept, and the old certificate if `cert` is given.
@@ -216,7 +286,7 @@ impl Rotation {
         key: &HostPath,
         cert: Option<&Path>,
     ) -> Result<Option<String>, FileError> {
-        let Some(suffix) = StoreCa::kept_suffix(key, self.authority.key())? else {
+        let Some(suffix) = StoreCa::kept_suffix(key, self.authority.key(), self.passphrase)? else {
             return Ok(None);
         };
         let kept_key = StoreCa::kept_path(key, &suffix);
@@ -229,8 +299,16 @@ impl Rotation {
     }
 
     pub(super) fn end(&self) -> Step {
-        self.step(StorePart::End, String::new())
+        self.step(StorePart::End, "")
     }
+}
+
+fn unreadable(why: &str) -> Refusal {
+    Refusal::new(
+        RefusalId::CaUnusable,
+        format!("the rotation that is under way can't go on: {why}"),
+        "if the old key had a passphrase, set ETCDHA_CA_PASSPHRASE to it; otherwise restore that file",
+    )
 }
 
 /// Finds the clients of etcd that get no new certificates from etcdha.

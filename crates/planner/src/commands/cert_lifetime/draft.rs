@@ -20,6 +20,8 @@ pub(super) struct Draft<'a> {
     /// The programs that have to restart.
     pub(super) due: BTreeSet<(NodeName, &'static str)>,
     pub(super) plan: Plan,
+    /// Sentences on what the command is asked to do, and the plan leaves undone.
+    pub(super) exceptions: Vec<String>,
 }
 
 impl<'a> Draft<'a> {
@@ -32,6 +34,7 @@ impl<'a> Draft<'a> {
             stored: observed.stored.clone(),
             due: BTreeSet::new(),
             plan: Plan::default(),
+            exceptions: Vec::new(),
         };
         for step in draft.earlier_steps() {
             let old = match &step.action {
@@ -48,10 +51,6 @@ impl<'a> Draft<'a> {
             });
             draft.due.extend(left.map(|(key, _)| key.clone()));
         }
-        let away = observed.stored.unreachable.iter();
-        draft.plan.notes.extend(
-            away.map(|name| format!("{name} can't be reached, and keeps its certificates.")),
-        );
         draft
     }
 
@@ -111,6 +110,27 @@ impl<'a> Draft<'a> {
         let note = note.into();
         if !self.plan.notes.contains(&note) {
             self.plan.notes.push(note);
+        }
+    }
+
+    /// Adds a note that the result repeats, because it would be untrue without it.
+    pub(super) fn except(&mut self, note: impl Into<String>) {
+        let note = note.into();
+        if !self.exceptions.contains(&note) {
+            self.exceptions.push(note.clone());
+        }
+        self.note(note);
+    }
+
+    /// Names the nodes that can't be reached. Those that the command `is_about` are exceptions.
+    pub(super) fn note_unreachable(&mut self, is_about: impl Fn(&NodeName) -> bool) {
+        for name in &self.observed.stored.unreachable {
+            let note = format!("{name} can't be reached, and keeps its certificates.");
+            if is_about(name) {
+                self.except(note);
+            } else {
+                self.note(note);
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! `certs renew --all` and `certs renew-ca`: later expiries for the same keys.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdha_inventory::certificate_files::CertificateUse;
 use etcdha_inventory::certificate_files::{
@@ -10,7 +10,7 @@ use etcdha_inventory::certificate_files::{
 use etcdha_model::{NodeName, Refusal, RefusalId};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
-use etcdha_plan::{Action, Plan, SetClusterInfoCa, Step};
+use etcdha_plan::{Action, KUBELET_CONF, Plan, SetClusterInfoCa, Step};
 use jiff::{SignedDuration, Timestamp};
 
 use super::draft::{Draft, Successors, date};
@@ -24,6 +24,14 @@ const RENEW_CA: &str = "renew the CA";
 /// lasts a year. One that is older than this many seconds might not last until the next renewal.
 const MAX_APISERVER_AGE: u64 = 60 * 24 * 3600;
 
+/// A planned renewal.
+#[derive(Debug)]
+pub struct Renewed {
+    pub plan: Plan,
+    /// Sentences on what is not renewed, or not put to use. They are among the plan's notes, too.
+    pub exceptions: Vec<String>,
+}
+
 /// Plans the renewal of all leaves on `nodes`, or on all nodes, and of CAs that have expired. With
 /// `within`, only of the leaves that have fewer days left.
 ///
@@ -33,7 +41,7 @@ pub fn plan_all(
     request: &Renewal<'_>,
     nodes: &[NodeName],
     within: Option<i64>,
-) -> Result<Plan, Stop> {
+) -> Result<Renewed, Stop> {
     let observed = request.found;
     // The pause of an only apiserver can't be avoided, so it is a note in the plan and needs no flag.
     let apiservers = observed
@@ -47,6 +55,7 @@ pub fn plan_all(
     let spec = request.spec;
     let mut draft = Draft::new(request);
     let is_selected = |node: &NodeName| nodes.is_empty() || nodes.contains(node);
+    draft.note_unreachable(is_selected);
     let validity = observed.ca_validity;
     draft.renew_authorities(validity, |ca| ca.not_after < observed.now)?;
     draft.renew_leaves(observed.leaf_validity, within, is_selected)?;
@@ -92,7 +101,7 @@ pub fn plan_all(
         outdated.filter(|((node, _), program)| program.has_outdated_leaf && is_selected(node));
     draft.due.extend(outdated.map(|(key, _)| key.clone()));
     draft.restart_and_verify(&down)?;
-    Ok(draft.finish("certs renew", "renew all certificates"))
+    Ok(draft.finish_renewal("certs renew", "renew all certificates"))
 }
 
 /// Returns the programs that an abandoned run was to bring back, and whose processes are still the
@@ -120,11 +129,12 @@ fn still_stopped(observed: &CertificateUse) -> Vec<(NodeName, &'static str)> {
 pub fn plan_authorities(
     request: &Renewal<'_>,
     validity: Option<SignedDuration>,
-) -> Result<Plan, Stop> {
+) -> Result<Renewed, Stop> {
     let observed = request.found;
     let mut draft = Draft::new(request);
     ensure_intact(request)?;
     ensure_no_rotation(request.inventory)?;
+    draft.note_unreachable(|_| true);
     draft.renew_authorities(validity.or(observed.ca_validity), |_| true)?;
     // An abandoned run may have replaced the files and left out the restarts.
     let outdated = observed
@@ -133,7 +143,7 @@ pub fn plan_authorities(
         .filter(|(_, program)| program.has_outdated_ca);
     draft.due.extend(outdated.map(|(key, _)| key.clone()));
     draft.restart_and_verify(&[])?;
-    Ok(draft.finish("certs renew-ca", "renew the CAs"))
+    Ok(draft.finish_renewal("certs renew-ca", "renew the CAs"))
 }
 
 /// The new expiry, unless it gains less than a hundredth. So a second run has nothing to do.
@@ -151,6 +161,25 @@ fn later_end(
 }
 
 impl Draft<'_> {
+    fn finish_renewal(mut self, command: &str, what: &str) -> Renewed {
+        let observed = self.observed;
+        let files = observed.stored.files.iter().zip(&self.stored.files);
+        let unmanaged = files.filter(|(old, new)| {
+            old.path == Path::new(KUBELET_CONF)
+                && old.chains != new.chains
+                && !observed.programs.contains_key(&(old.node.clone(), KUBELET))
+        });
+        for node in Vec::from_iter(unmanaged.map(|(old, _)| &old.node)) {
+            self.except(format!(
+                "etcdha can't restart the kubelet of {node}, so restart it yourself."
+            ));
+        }
+        Renewed {
+            exceptions: std::mem::take(&mut self.exceptions),
+            plan: self.finish(command, what),
+        }
+    }
+
     /// The copy of a leaf's CA that expires last.
     fn issuer(&self, leaf: &CertificateFacts) -> Option<CertificateFacts> {
         let issuers = self
@@ -219,6 +248,7 @@ impl Draft<'_> {
         let issuers = Vec::from_iter(self.leaves().iter().filter_map(|leaf| self.issuer(leaf)));
         let mut successors = Successors::default();
         let mut skipped = Vec::new();
+        let mut limiting = Vec::new();
         let mut ends = Vec::new();
         self.edit("renew certificates", |file, chain| {
             let is_due = |first: &&mut CertificateFacts| {
@@ -243,6 +273,8 @@ impl Draft<'_> {
             if let Some(end) = later_end(leaf, now, validity, ca.not_after) {
                 *leaf = successors.sign(leaf, authority, now - BACKDATE..=end)?;
                 ends.push(end);
+            } else if later_end(leaf, now, validity, Timestamp::MAX).is_some() {
+                limiting.push(ca);
             }
             Ok(())
         })?;
@@ -256,7 +288,15 @@ impl Draft<'_> {
             }
             self.note(note);
         }
-        if issuers.iter().any(|ca| ca.not_after < now + YEAR) {
+        for ca in &limiting {
+            self.except(format!(
+                "Certificates that already last as long as their CA {}, until {}, are not renewed. \
+                 First run: etcdha certs renew-ca",
+                ca.subject.text,
+                date(ca.not_after)
+            ));
+        }
+        if limiting.is_empty() && issuers.iter().any(|ca| ca.not_after < now + YEAR) {
             self.note(
                 "A CA ends within a year, and no certificate lasts longer: etcdha certs renew-ca",
             );
@@ -273,7 +313,7 @@ impl Draft<'_> {
             old.issuer.text
         );
         if old.days_left(self.observed.now) >= WARN_DAYS {
-            self.note(format!("Not renewed: {what}."));
+            self.except(format!("Not renewed: {what}."));
             return Ok(());
         }
         let what = [&[what][..], &self.observed.key_errors].concat().join("\n");
@@ -288,6 +328,7 @@ impl Draft<'_> {
     fn restart_and_verify(&mut self, down: &[NodeName]) -> Result<(), Stop> {
         if self.plan.is_empty() && self.due.is_empty() && self.request.options.interrupted.is_none()
         {
+            self.publish_authority(false);
             return Ok(());
         }
         let observed = self.observed;
@@ -317,7 +358,7 @@ impl Draft<'_> {
         self.restart_clients();
         self.publish_authority(was_abandoned);
         if self.any_api().is_none() && observed.programs.keys().any(|(_, name)| *name != ETCD) {
-            self.note(
+            self.except(
                 "No master has an admin.conf. Without --kubeconfig, Kubernetes is not verified, \
                  and cluster-info stays as it is.",
             );
@@ -347,7 +388,10 @@ impl Draft<'_> {
                 }
                 action => matches!(action, Action::SetClusterInfoCa(_)),
             });
-        if let Some((node, api)) = self.any_api().filter(|_| is_changed || was_abandoned) {
+        let Some((node, api)) = self.any_api() else {
+            return;
+        };
+        if is_changed || was_abandoned || self.is_cluster_info_outdated(&node, &ca) {
             self.plan.steps.push(Step::new(
                 &node,
                 Action::SetClusterInfoCa(SetClusterInfoCa { api, ca }),
@@ -356,6 +400,23 @@ impl Draft<'_> {
                 "Running pods, kube-proxy among them, proxies and kubeconfigs elsewhere keep \
                  the old CA. Restart or replace them before it expires.",
             );
+        } else if let Some(why) = self.observed.cluster_info.failure() {
+            self.except(format!(
+                "The ConfigMap cluster-info can't be read, and may have an outdated CA: {why}."
+            ));
         }
+    }
+
+    /// Returns true if the file `ca` of a master has a later copy of a CA in cluster-info.
+    fn is_cluster_info_outdated(&self, node: &NodeName, ca: &Path) -> bool {
+        let file = self.stored.on(node).find(|file| file.path == ca);
+        let Some((file, published)) = file.zip(self.observed.cluster_info.known()) else {
+            return false;
+        };
+        file.certificates().any(|held| {
+            let is_older =
+                |old: &CertificateFacts| held.is_same_ca(old) && held.not_after > old.not_after;
+            published.iter().any(is_older)
+        })
     }
 }

@@ -28,6 +28,8 @@ pub struct Planned {
     pub own_chain: Option<Chain>,
     /// False if the old CA is still trusted afterwards.
     pub is_last: bool,
+    /// True if it replaces a separate CA for peers.
+    pub is_for_peers: bool,
 }
 
 struct Planner<'a> {
@@ -69,6 +71,7 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
             plan: Plan::default(),
             own_chain: None,
             is_last: true,
+            is_for_peers: planner.has_other_ca(request.spec.etcd.client_port),
         });
     }
     let old_key = observed
@@ -114,6 +117,7 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
         own_chain: planner.own_chain(is_last)?,
         plan: planner.draft.finish("certs rotate-ca", what),
         is_last,
+        is_for_peers,
     })
 }
 
@@ -206,7 +210,6 @@ impl Planner<'_> {
         for note in notes {
             self.draft.note(note);
         }
-        self.draft.note("The new key has no passphrase.");
         if self.draft.has_kubernetes() {
             self.draft
                 .note("Run no kubeadm join, upgrade or certs renew meanwhile.");

@@ -1,12 +1,14 @@
 //! Tests of the guards of the renewals and the rotation. The simulator's tests cover whole runs.
 
 use etcdha_examples::{name, spec_of};
-use etcdha_inventory::certificate_files::{CertificateUse, ETCD};
+use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD, kubernetes_dir};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{Refusal, RefusalId};
+use etcdha_plan::Action;
 use jiff::SignedDuration;
 
-use super::rotated_ca;
+use super::renew::{Renewed, plan_all, plan_authorities};
+use super::{Renewal, rotated_ca};
 use crate::request::{CertificateRequest, Existing, RotateOptions};
 use crate::simulator::tests::certificates::clusters::{Pki, prepare_rotation};
 use crate::{Options, Request, commands};
@@ -147,4 +149,75 @@ fn only_a_root_that_is_etcds_alone_is_rotated() {
         intermediate.contains("is an intermediate CA"),
         "{intermediate}"
     );
+}
+
+fn renewal(inventory: &Inventory) -> Renewal<'_> {
+    Renewal::of(inventory, &Options::default()).unwrap()
+}
+
+#[test]
+fn a_renewal_names_what_it_leaves_out() {
+    let exceptions = |inventory: &Inventory, nodes: &[_]| {
+        let renewed = plan_all(&renewal(inventory), nodes, None).unwrap();
+        renewed.exceptions.join("\n")
+    };
+    assert_eq!(exceptions(&Pki::USUAL.inventory(), &[]), "");
+    let without_m3 = changed(|found| {
+        found.stored.files.retain(|file| file.node != name(3));
+        found.stored.unreachable.push(name(3));
+    });
+    assert_eq!(
+        exceptions(&without_m3, &[]),
+        "m3 can't be reached, and keeps its certificates."
+    );
+    assert_eq!(exceptions(&without_m3, &[name(1)]), "");
+    let without_keys = Pki {
+        has_keys: false,
+        leaf_days: 100,
+        ..Pki::USUAL
+    };
+    let said = exceptions(&without_keys.inventory(), &[]);
+    assert!(said.starts_with("Not renewed: CN=m1 expires"), "{said}");
+    let said = plan_authorities(&renewal(&without_keys.inventory()), None)
+        .unwrap()
+        .exceptions;
+    assert!(
+        said[0].starts_with("Not renewed: CN=clients expires"),
+        "{said:?}"
+    );
+    let ending_with_the_ca = Pki {
+        ca_days: 100,
+        leaf_days: 100,
+        ..Pki::USUAL
+    };
+    let said = exceptions(&ending_with_the_ca.inventory(), &[]);
+    assert!(
+        said.ends_with("etcdha certs renew-ca") && said.lines().count() == 1,
+        "{said}"
+    );
+}
+
+#[test]
+fn cluster_info_gets_a_renewed_ca_although_nothing_else_is_left_to_do() {
+    let mut inventory = changed(|found| {
+        let mut ca = found.stored.files[1].clone();
+        ca.path = kubernetes_dir(&spec_of(3)).join("ca.crt");
+        found.stored.files.push(ca);
+        let program = found.programs[&(name(1), ETCD)].clone();
+        found.programs.insert((name(1), APISERVER), program);
+        found.kubeconfig = Some("/admin.conf".into());
+    });
+    let current = inventory.certificate_use.known().unwrap().stored.files[1].chains[0].clone();
+    let mut outdated = current.clone();
+    outdated[0].not_after -= SignedDuration::from_hours(1);
+    let mut planned = |cluster_info| -> Renewed {
+        inventory.certificate_use.known_mut().unwrap().cluster_info = cluster_info;
+        // With this validity, no CA would last longer.
+        plan_authorities(&renewal(&inventory), Some(SignedDuration::from_hours(1))).unwrap()
+    };
+    let steps = planned(Fact::Known(outdated)).plan.steps;
+    assert!(steps.len() == 1 && matches!(steps[0].action, Action::SetClusterInfoCa(_)));
+    assert!(planned(Fact::Known(current)).plan.is_empty());
+    let unknown = planned(Fact::Unreadable("no apiserver answers".to_owned()));
+    assert!(unknown.plan.is_empty() && unknown.exceptions[0].contains("cluster-info"));
 }

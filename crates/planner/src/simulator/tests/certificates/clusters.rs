@@ -163,6 +163,7 @@ pub(crate) fn prepare_rotation(inventory: &mut Inventory, for_peers: bool) {
             path: "/ca-rotation.pem".into(),
             part,
             text: Transient::default(),
+            passphrase: Transient::default(),
         };
         Step::new(&name(1), Action::StoreCa(store))
     };
@@ -170,6 +171,7 @@ pub(crate) fn prepare_rotation(inventory: &mut Inventory, for_peers: bool) {
         cert: "/ca.crt".into(),
         key: "/ca.key".into(),
         copies: Vec::new(),
+        protected: Vec::new(),
     };
     inventory.rotation_state = Fact::Known(RotationState {
         authority,
