@@ -1,6 +1,7 @@
 //! `etcdha exporter`.
 
-use std::net::{SocketAddr, TcpListener};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ use super::output::Output;
 use super::runtime::block_on;
 use super::session::Session;
 
+const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9379);
+
 /// Serve the facts of `doctor` to Prometheus
 ///
 /// Examines the cluster at each interval, and answers at /metrics with the last result, without TLS
@@ -30,7 +33,7 @@ use super::session::Session;
 #[command(verbatim_doc_comment)]
 pub(super) struct ExporterArgs {
     /// Where to serve
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:9379")]
+    #[arg(long, value_name = "ADDRESS:PORT", default_value_t = LISTEN)]
     listen: SocketAddr,
 
     /// The pause between two examinations
@@ -43,9 +46,18 @@ pub(super) struct ExporterArgs {
 
 pub(super) fn run(args: &ExporterArgs, session: &Session, output: &Output) -> Outcome {
     let listener = TcpListener::bind(args.listen).map_err(|error| {
+        let fix = if error.kind() == ErrorKind::AddrInUse && args.listen.port() == LISTEN.port() {
+            let next = SocketAddr::new(args.listen.ip(), LISTEN.port() + 1);
+            format!(
+                "the static pod of a snapshot schedule uses this port by default, and so does \
+                 another exporter; choose a different one: --listen {next}"
+            )
+        } else {
+            "name another address with --listen".to_owned()
+        };
         CliError::failed(format!("listen on {}", args.listen))
             .cause(&error)
-            .fix("name another address with --listen")
+            .fix(fix)
     })?;
     listener.set_nonblocking(true)?;
     // Each round reads the cluster file and reconnects, so it sees hosts that are new or back.

@@ -3,6 +3,7 @@
 //! Invariant: a timer is enabled only after its service has saved a snapshot. So a run that was
 //! killed earlier leaves the timer off, and the next one repeats the test.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -124,13 +125,15 @@ pub(crate) type ScheduleHost = (InstallRequest, Vec<(&'static str, String)>, Obs
 /// Plans what is missing. `wait` limits each first run.
 ///
 /// # Errors
-/// `file-exists` if a file was not written by etcdha.
+/// `file-exists` if a file was not written by etcdha, and `port-in-use` if a pod could not serve its
+/// metrics.
 pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
     let (mut phased, mut notes, mut names) = (Vec::new(), Vec::new(), Vec::new());
     for host in hosts {
         let (request, _, observed) = host;
         let name = request.node.name.as_str();
         let label = host_label(name);
+        ensure_metrics_port_is_free(host)?;
         let actions = actions(host, wait)?;
         if !actions.is_empty() {
             let program = observed.program.as_ref();
@@ -160,6 +163,45 @@ pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
         notes,
         ..Plan::default()
     })
+}
+
+/// A static pod uses the host's network, and exits if its port is taken.
+fn ensure_metrics_port_is_free((request, _, observed): &ScheduleHost) -> Result<(), Refusal> {
+    let Some((Ok(ip), port)) = request
+        .job
+        .metrics
+        .as_ref()
+        .map(|(ip, port)| (ip.parse::<IpAddr>(), *port))
+    else {
+        return Ok(());
+    };
+    let is_taken = |port: u16| {
+        observed.listeners.iter().any(|other| {
+            let overlaps = other.ip() == ip || other.ip().is_unspecified() || ip.is_unspecified();
+            other.port() == port && overlaps
+        })
+    };
+    // The pod that is installed gives up its port for its successor.
+    let installed = observed.files.get(&request.directory.join(POD));
+    let is_own = installed
+        .is_some_and(|pod| String::from_utf8_lossy(pod).contains(&format!(" port: {port}\n")));
+    if is_own || !is_taken(port) {
+        return Ok(());
+    }
+    let free = (port..=u16::MAX)
+        .find(|next| !is_taken(*next))
+        .unwrap_or(port);
+    let what = format!(
+        "the pod would serve its metrics at {}, but on {} another program listens there, such as \
+         etcdha exporter",
+        SocketAddr::new(ip, port),
+        host_label(request.node.name.as_str())
+    );
+    let fix = format!(
+        "give the pod another port: --metrics-listen {}",
+        SocketAddr::new(ip, free)
+    );
+    Err(Refusal::new(RefusalId::PortInUse, what, fix))
 }
 
 /// All hosts finish one phase before any begins the next.

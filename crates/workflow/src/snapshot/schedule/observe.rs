@@ -1,9 +1,11 @@
 //! Collects the state of a schedule on a host. Read-only.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
+use etcdha_host::node::check::listeners;
 use etcdha_host::systemd;
 
 use super::install::{InstallRequest, JobFile, SERVICE, TIMER};
@@ -23,6 +25,8 @@ pub struct Observed {
     /// The program that the service starts; `None` for pods, and for units that are written to
     /// another directory.
     pub program: Option<HostProgram>,
+    /// The sockets on which the host listens, if a static pod is to start there.
+    pub listeners: Vec<SocketAddr>,
 }
 
 /// Observes the host of a request.
@@ -44,8 +48,11 @@ pub fn observe(request: &InstallRequest) -> Result<Observed, FileError> {
                 observed.service_failed = systemd::unit_state(&node.host, SERVICE)?.has_failed();
             }
         }
-        JobFile::StaticPod => observed.can_run = is_in_place && node.host.can_run(),
-        JobFile::Systemd | JobFile::CronJob => {}
+        JobFile::StaticPod if is_in_place && node.host.can_run() => {
+            observed.can_run = true;
+            observed.listeners = listeners(node)?;
+        }
+        JobFile::Systemd | JobFile::CronJob | JobFile::StaticPod => {}
     }
     let paths = request.file.names().iter().map(|name| directory.join(name));
     let status_file = request.status_file.clone().filter(|_| observed.can_run);

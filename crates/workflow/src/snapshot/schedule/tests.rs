@@ -221,3 +221,33 @@ fn a_removal_stops_the_job_before_it_takes_its_files() {
     let refusal = plan_removal(&[find_installed(&node).unwrap()]).unwrap_err();
     assert_eq!(refusal.id.as_str(), "file-exists");
 }
+
+#[test]
+fn a_pod_is_not_installed_if_another_program_has_its_port() {
+    let (mut request, _, mut observed) = host("m1", JobFile::StaticPod);
+    request.job.metrics = Some(("127.0.0.1".into(), 9379));
+    let texts = rendered(&request).unwrap();
+    let refusal = |observed: &Observed, listeners: [&str; 2]| {
+        let observed = Observed {
+            listeners: listeners.map(|address| address.parse().unwrap()).into(),
+            ..observed.clone()
+        };
+        plan(
+            &[(request.clone(), texts.clone(), observed)],
+            Duration::ZERO,
+        )
+        .err()
+    };
+    assert!(refusal(&observed, ["10.0.0.1:9379", "127.0.0.1:2379"]).is_none());
+    let taken = ["127.0.0.1:9379", "[::]:9380"];
+    let fix = refusal(&observed, taken).unwrap().fix;
+    assert!(fix.ends_with("--metrics-listen 127.0.0.1:9381"), "{fix}");
+    let (name, text) = &texts[0];
+    observed
+        .files
+        .insert(request.directory.join(name), text.clone().into());
+    assert!(
+        refusal(&observed, taken).is_none(),
+        "it is the pod's own port"
+    );
+}
