@@ -13,6 +13,7 @@ use etcdha_model::{ClientUrl, parse_duration};
 use zeroize::Zeroizing;
 
 use super::cluster_args::RootFlag;
+use super::error::CliError;
 use super::output::Format;
 
 fn parse_ssh_timeout(text: &str) -> Result<Duration, String> {
@@ -27,6 +28,17 @@ fn parse_ssh_timeout(text: &str) -> Result<Duration, String> {
 /// Returns true for `--out -`.
 pub(super) fn is_stdout(path: &Path) -> bool {
     path == Path::new("-")
+}
+
+/// Rejects `--out -` for a command that has nothing to print. `why` says what it does instead.
+pub(super) fn ensure_not_stdout(directory: &Path, why: &str) -> Result<(), CliError> {
+    if !is_stdout(directory) {
+        return Ok(());
+    }
+    Err(
+        CliError::usage(format!("--out - is not possible, because {why}"))
+            .fix("name a directory: --out DIR"),
+    )
 }
 
 /// Flags shared by all commands.

@@ -6,6 +6,7 @@ use clap::{Args, Command};
 use clap_mangen::Man;
 use etcdha_workflow::write_documents;
 
+use super::args::is_stdout;
 use super::command::tree;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
@@ -20,14 +21,14 @@ use super::reference::visible_commands;
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ManArgs {
-    /// Write one page for each command into this directory
+    /// Write one page for each command into this directory, or print the main page with -
     #[arg(long = "out", alias = "dir", env = "ETCDHA_DIR", value_name = "DIR")]
     dir: Option<PathBuf>,
 }
 
 pub(super) fn run(args: &ManArgs, output: &Output) -> Outcome {
     let root = tree();
-    let Some(dir) = &args.dir else {
+    let Some(dir) = args.dir.as_ref().filter(|path| !is_stdout(path)) else {
         output.raw(&page(root)?)?;
         return Ok(ExitCode::Done);
     };

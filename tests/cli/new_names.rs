@@ -122,3 +122,34 @@ fn a_renamed_flag_does_not_take_the_variable_of_its_new_name() {
     assert!(with("ETCDHA_REPLACE").contains("'perhaps' for '--force'"));
     assert!(!with("ETCDHA_FORCE").contains("perhaps"));
 }
+
+#[test]
+fn a_dash_after_out_is_never_the_name_of_a_file() {
+    let sandbox = sandbox();
+    for command in [
+        "man",
+        "render static-pod",
+        "render systemd",
+        "render kubeadm",
+    ] {
+        let printed = expect(0, sandbox.run(&format!("{command} --out -"))).stdout;
+        assert!(printed.lines().count() > 10, "{command}: {printed}");
+    }
+    for command in ["bundle create", "certs sign server.csr --yes"] {
+        let said = expect(2, sandbox.run(&format!("{command} --out -"))).stderr;
+        assert!(said.contains("--out - is not possible"), "{said}");
+    }
+    assert!(!sandbox.has("-"));
+}
+
+#[test]
+fn the_exporter_says_who_may_have_its_port() {
+    let sandbox = sandbox();
+    let _schedule = std::net::TcpListener::bind("127.0.0.1:9379").unwrap();
+    let said = expect(1, sandbox.run("exporter")).stderr;
+    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    assert!(
+        said.contains("snapshot schedule") && said.contains("--listen 127.0.0.1:9380"),
+        "{said}"
+    );
+}

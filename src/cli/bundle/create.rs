@@ -10,6 +10,7 @@ use etcdha_workflow::frontend::files::FrontendKind;
 use serde::Serialize;
 
 use super::inspect::describe;
+use crate::cli::args::ensure_not_stdout;
 use crate::cli::cluster_source::{ensure_known_nodes, load_optional_offline, no_file};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
@@ -101,6 +102,10 @@ impl Report for v1::BundleList {
 }
 
 pub(super) fn run(args: &CreateArgs, session: &Session, output: &Output) -> Outcome {
+    ensure_not_stdout(
+        &args.dir,
+        "each node gets an archive, which may hold private keys",
+    )?;
     let spec = load_optional_offline(session)?.ok_or_else(no_file)?;
     ensure_known_nodes(&args.nodes, &spec)?;
     let packing = PackOptions {

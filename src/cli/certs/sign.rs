@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::expiring::ExpiringArgs;
 use super::issue::{date, issuing_error, names};
 use super::renew::parse_kind;
-use crate::cli::args::ChangeArgs;
+use crate::cli::args::{ChangeArgs, ensure_not_stdout};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::CaArgs;
 use crate::cli::error::{CliError, Outcome};
@@ -231,6 +231,12 @@ fn build_options(args: &SignArgs, session: &Session) -> Result<SignOptions, CliE
             "--names would give {count} certificates the same names"
         ))
         .fix("sign one request at a time with --names"));
+    }
+    if let Some(directory) = &args.out {
+        ensure_not_stdout(
+            directory,
+            "each certificate is written to a file, beside that of its CA",
+        )?;
     }
     let mut pki = cluster_source::load_pki(session, &args.ca)?;
     pki.templates = args.templates.clone().or(pki.templates);
