@@ -1,5 +1,6 @@
 //! The manual and the messages name only commands, flags and pages that a user can find.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -104,8 +105,82 @@ fn hidden_in<'a>(tree: &Command, words: &[&'a str]) -> Option<&'a str> {
     })
 }
 
-/// Returns each hidden name that follows "etcdha" in a text, with its surroundings.
+/// Returns each hidden name in a text, with its surroundings.
 fn hidden_names(tree: &Command, text: &str) -> Vec<String> {
+    let mut found = hidden_in_calls(tree, text);
+    found.extend(hidden_in_backticks(tree, text));
+    found
+}
+
+/// Returns the flags that are hidden in some command, and that no command shows.
+fn hidden_flags(tree: &Command) -> BTreeSet<&str> {
+    let (mut hidden, mut shown) = (BTreeSet::new(), BTreeSet::new());
+    let mut open = vec![(tree, false)];
+    while let Some((command, is_hidden)) = open.pop() {
+        for flag in command.get_arguments() {
+            hidden.extend(flag.get_all_aliases().unwrap_or_default());
+            if is_hidden || flag.is_hide_set() {
+                hidden.extend(flag.get_long());
+            } else {
+                shown.extend(flag.get_long());
+            }
+        }
+        open.extend(
+            command
+                .get_subcommands()
+                .map(|inner| (inner, is_hidden || inner.is_hide_set())),
+        );
+    }
+    &hidden - &shown
+}
+
+/// Finds the names that stand in backticks without "etcdha", as in `cluster recover` or `--replace`.
+fn hidden_in_backticks(tree: &Command, text: &str) -> Vec<String> {
+    let flags = hidden_flags(tree);
+    let is_hidden = |span: &&str| {
+        let words: Vec<_> = span.split_whitespace().collect();
+        let names = words.iter().take(2);
+        match words[..] {
+            // This command of kubeadm has the name of a former one of etcdha.
+            [] | ["kubeadm", "config", ..] => false,
+            [first, ..] if first.starts_with("--") => {
+                flags.contains(first[2..].split('=').next().unwrap())
+            }
+            // The name of a hidden group alone, such as `kubeadm`, is an ordinary word.
+            _ => {
+                let mut path = names.scan(tree, |command, name| {
+                    *command = command.find_subcommand(name)?;
+                    Some(*command)
+                });
+                let is_command =
+                    path.any(|command| !command.is_hide_set() || !command.has_subcommands());
+                is_command && hidden_in(tree, &words).is_some()
+            }
+        }
+    };
+    let prose = text.split("```").step_by(2);
+    let spans = prose.flat_map(|part| part.split('`').skip(1).step_by(2));
+    spans
+        .filter(is_hidden)
+        .map(|span| format!("`{span}`"))
+        .collect()
+}
+
+/// Finds the hidden flags in messages, which name them without backticks.
+fn hidden_flags_in_messages(tree: &Command, code: &str) -> Vec<String> {
+    let flags = hidden_flags(tree);
+    // A flag that begins a string, or follows a word of another program's command, is no advice.
+    let flag =
+        Regex::new(r"(?:\b(?:with|without|or|and|add|pass|use|by|of) |[:;,] |\()--([a-z][a-z-]*)")
+            .unwrap();
+    let hidden = flag
+        .captures_iter(code)
+        .filter(|found| flags.contains(&found[1]));
+    hidden.map(|found| found[0].to_owned()).collect()
+}
+
+/// Finds the hidden names that follow "etcdha".
+fn hidden_in_calls(tree: &Command, text: &str) -> Vec<String> {
     let call = Regex::new(r"\betcdha((?: +[^\s`|;&()\x22]+)+)").unwrap();
     let calls = text
         .match_indices("etcdha ")
@@ -163,6 +238,10 @@ fn hidden_names_are_found() {
         "fix: etcdha cluster recover",
         "etcdha certs gen m1 --hosts.",
         "`etcdha etcd defrag --always`",
+        "then run `cluster recover`",
+        "`upgrade` restarts them",
+        "`certs gen\n--replace`",
+        "or `--out-dir=DIR`",
     ] {
         assert_eq!(hidden_names(&tree, text).len(), 1, "{text}");
     }
@@ -170,6 +249,11 @@ fn hidden_names_are_found() {
         hidden_names(&tree, "etcdha recover, or etcdha certs gen --force"),
         [""; 0]
     );
+    let ordinary =
+        "`kubeadm`, `kubeadm config images pull`, `kubeadm upgrade`, `--force`, `etcd upgrade`";
+    assert_eq!(hidden_names(&tree, ordinary), [""; 0]);
+    let advice = "fix: run it with --replace, or with --force";
+    assert_eq!(hidden_flags_in_messages(&tree, advice), ["with --replace"]);
 }
 
 #[test]
@@ -222,7 +306,11 @@ fn no_message_names_a_hidden_command_or_flag_or_a_missing_page() {
     for (file, code) in product_code() {
         let pages = page.find_iter(&code).map(|found| found.as_str().to_owned());
         let missing = pages.filter(|page| !root().join(page).exists());
-        let found = hidden_names(&tree, &code).into_iter().chain(missing);
+        let flags = hidden_flags_in_messages(&tree, &code);
+        let found = hidden_names(&tree, &code)
+            .into_iter()
+            .chain(flags)
+            .chain(missing);
         wrong.extend(found.map(|found| format!("{}: {found}", file.display())));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

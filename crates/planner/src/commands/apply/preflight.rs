@@ -175,7 +175,7 @@ fn check_virtual_addresses(spec: &ClusterSpec, facts: &ClusterNodes) -> Result<(
                 format!("{name} has a front end at {vip}, and the cluster file does not say so");
             let fix = format!(
                 "set frontend.vip: {vip}; to change or drop it, run etcdha frontend install \
-                 (--remove) first"
+                 or etcdha frontend remove first"
             );
             return Err(Refusal::new(RefusalId::EndpointDiffers, what, fix));
         }
