@@ -78,7 +78,7 @@ async fn five_members_outlive_a_partition_and_their_leader(busy: &Busy) {
     let cluster = &busy.cluster;
     let five = compose::MEMBERS.map(|(name, _)| name);
     busy.begin();
-    cluster.etcdha(0, &["cluster", "grow", "--to=5", "--yes"]);
+    cluster.etcdha(0, &["member", "add", "m4", "m5", "--yes"]);
     busy.verify("grown from three to five", &five).await;
 
     busy.begin();

@@ -171,15 +171,15 @@ impl Drop for Hosts {
     }
 }
 
-/// Bootstraps the first member by hand, as the page of `manifest systemd` describes.
+/// Bootstraps the first member by hand, as the page of `render systemd` describes.
 fn bootstrap(hosts: &Hosts) {
-    hosts.etcdha(&["certs", "gen", "u1", "--hosts", "--yes"]);
+    hosts.etcdha(&["certs", "gen", "u1", "--on=hosts", "--yes"]);
     hosts.etcdha(&[
-        "manifest",
+        "render",
         "systemd",
         "u1",
         "--initial-members=u1",
-        "--out-dir=u1",
+        "--out=u1",
     ]);
     let copy = |file: &str, place: &str| {
         let from = hosts.path("u1").join(file);
@@ -210,14 +210,7 @@ fn members_under_systemd_are_started_and_stopped_by_etcdha() {
     assert_eq!(hosts.states(), ["active enabled"; 3]);
 
     hosts.etcdha(&["snapshot", "save", "etcd.db"]);
-    let restore = [
-        "snapshot",
-        "restore",
-        "--cluster",
-        "etcd.db",
-        "--replace-running",
-        "--yes",
-    ];
+    let restore = ["restore", "etcd.db", "--replace-running", "--yes"];
     let plan = hosts.etcdha(&restore).stdout;
     assert!(!plan.contains("You stop and start"), "{plan}");
     assert_eq!(hosts.states(), ["active enabled"; 3]);
@@ -247,8 +240,8 @@ fn services_are_recovered_from_the_one_disk_that_is_left(hosts: &Hosts) {
         docker(&["exec", name, "sh", "-c", line]);
     }
     let etcd = Binaries::find().etcd(EtcdRelease::V3_4).unwrap();
-    let etcd = format!("--etcd={}", etcd.display());
-    let report = document(&["cluster", "recover", "rescued.db", &etcd, "--yes"]);
+    let etcd = format!("--etcd-binary={}", etcd.display());
+    let report = document(&["recover", "rescued.db", &etcd, "--yes"]);
     assert_eq!(report["complete"], false, "{report}");
     // The restore above has left a revision that an empty etcd does not have.
     let bumped = before["revision"].as_i64().unwrap() + 1_000_000_000;
@@ -346,7 +339,7 @@ fn the_front_end_is_started_and_undone(hosts: &Hosts) {
         })
         .unwrap();
     };
-    let install = "--config frontend.yaml frontend install --nodes u3 --by unit --ca ca.crt --yes";
+    let install = "--config frontend.yaml frontend install u3 --as systemd --ca ca.crt --yes";
     let install: Vec<_> = install.split(' ').collect();
 
     hosts.etcdha(&install);

@@ -10,7 +10,7 @@ use etcdha_testbed::{Bed, BedConfig, EtcdRelease, Host, HostConfig, capture};
 
 use crate::cluster::Cluster;
 use crate::member_add::run::Run;
-use crate::support::{BINARY, PROGRAM, TIMEOUT};
+use crate::support::{PROGRAM, TIMEOUT, binary};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 const APPLY: &str = "bundle apply /srv/own --yes";
@@ -18,7 +18,7 @@ const KEY: &str = "/etc/kubernetes/pki/etcd/peer.key";
 const CA: &str = "/etc/kubernetes/pki/etcd/ca.crt";
 
 fn command(host: &Host, line: &str) -> Command {
-    let mut command = host.command(BINARY).unwrap();
+    let mut command = host.command(binary()).unwrap();
     command.args(line.split_whitespace());
     command
 }
@@ -66,18 +66,18 @@ fn mistakes_change_nothing(m2: &Host, m3: &Host) {
     assert_untouched(m2);
 
     fs::write(m2.path(CA), include_str!("../data/pki/cfssl-ca.pem")).unwrap();
-    assert!(on(m2, 3, &format!("{APPLY} --replace")).contains("another CA"));
+    assert!(on(m2, 3, &format!("{APPLY} --force")).contains("another CA"));
     fs::remove_file(m2.path(CA)).unwrap();
     assert_untouched(m2);
     fs::write(m2.path("/etc/etcdha/etcdha.yaml"), "somebody's").unwrap();
     assert!(on(m2, 3, APPLY).contains("[file-exists]"));
-    on(m2, 0, &format!("{APPLY} --replace"));
+    on(m2, 0, &format!("{APPLY} --force"));
 }
 
 /// The host uses a name that the certificates of the next bundle lack.
 fn a_name_in_use_is_not_replaced(cluster: &Cluster, host: &Host) {
     let bring = |flags: &[&str]| {
-        let renew = ["certs", "renew", "m3", "--operator", "--yes"];
+        let renew = ["certs", "renew", "m3", "--on=operator", "--yes"];
         cluster.run_expecting(0, &[&renew, flags].concat());
         cluster.run_expecting(0, &["bundle", "create", "m3"]);
         fs::copy(
@@ -86,7 +86,7 @@ fn a_name_in_use_is_not_replaced(cluster: &Cluster, host: &Host) {
         )
         .unwrap();
     };
-    let replace = format!("{APPLY} --replace");
+    let replace = format!("{APPLY} --force");
     bring(&["--extra-name", "etcd.test"]);
     on(host, 0, &replace);
     let variables = host.path("/etc/etcd/etcd.env");

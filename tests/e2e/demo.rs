@@ -10,13 +10,13 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use etcdha_testbed::capture;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{BINARY, PROGRAM};
+use crate::support::{PROGRAM, binary};
 
 const ON_3_5: &str = "--release=3.5";
 const ON_KUBERNETES: &str = "--kubernetes";
 
 fn demo(on: &str) -> Command {
-    let etcdha = BINARY;
+    let etcdha = binary();
     PROGRAM.command(["demo", on, "--etcdha", etcdha]).unwrap()
 }
 

@@ -27,4 +27,24 @@ impl Guide {
         let calls = lines.filter(|line| line.starts_with(command));
         calls.map(str::to_owned).collect()
     }
+
+    /// The arguments of the first call of this etcdha command.
+    #[track_caller]
+    pub(crate) fn command(&self, command: &str) -> String {
+        let Some(first) = self.commands(command).into_iter().next() else {
+            panic!("the page has no call of etcdha {command}");
+        };
+        first
+    }
+
+    /// The same with `--yes`, which stands for the answer at the terminal.
+    #[track_caller]
+    pub(crate) fn confirmed(&self, command: &str) -> String {
+        self.command(command) + " --yes"
+    }
+}
+
+/// Splits a command into its arguments.
+pub(crate) fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
 }

@@ -162,7 +162,7 @@ async fn recovers_from(fault: Fault) {
 
     cluster.run_expecting(0, &["snapshot", "save", "etcd.db"]);
     let before = cluster.ids();
-    let restore = "snapshot restore --cluster etcd.db --replace-running --wait=30s";
+    let restore = "restore etcd.db --replace-running --wait=30s";
     let steps = run_with_faults(&cluster, restore, fault);
     assert!(steps.len() >= 14, "{steps:#?}");
     cluster.wait_healthy();

@@ -11,6 +11,7 @@ use etcdha_testbed::{EtcdRelease, Host, wait};
 
 use crate::cluster::Cluster;
 use crate::cluster_recover::etcd_flag;
+use crate::guide::{self, Guide};
 use crate::member_add::refusals::copy_pair;
 use crate::member_add::run::{Run, StepEvent};
 use crate::support::{TIMEOUT, bed};
@@ -94,7 +95,7 @@ async fn a_corrupt_member_is_replaced_as_the_refusal_says(cluster: &Cluster) {
             assert!(refused.stderr.contains(words), "{refused:?}");
         }
     }
-    cluster.run_expecting(3, &["cluster", "recover", "no.db", &etcd_flag(), "--yes"]);
+    cluster.run_expecting(3, &["recover", "no.db", &etcd_flag(), "--yes"]);
 
     let m2 = cluster.host("m2");
     m2.kill_all();
@@ -102,8 +103,10 @@ async fn a_corrupt_member_is_replaced_as_the_refusal_says(cluster: &Cluster) {
     let log = "/var/lib/etcd/member/wal/0000000000000000-0000000000000000.wal";
     fs::write(m2.path(log), [0x55; 4096]).unwrap();
     m2.start().unwrap();
-    cluster.run_expecting(0, &["alarm", "disarm", "--yes"]);
-    cluster.run_expecting(0, &["member", "replace", "m2", "--yes"]);
+    let page = Guide::read("emergency/full.md");
+    for command in ["etcd disarm", "member replace"] {
+        cluster.run_expecting(0, &guide::words(&page.confirmed(command)));
+    }
     assert_ne!(cluster.members()[1]["id"], id);
     let aside = format!("/var/lib/etcd/.etcdha-removed-{id}/member/snap/db");
     assert!(m2.path(&aside).is_file());
@@ -189,8 +192,11 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
 fn a_host_that_is_down_is_left_for_later(cluster: &Cluster) {
     let m2 = cluster.host("m2");
     m2.kill_all();
+    let page = Guide::read("emergency/master-died.md");
+    let [remove, add] =
+        ["member remove", "member add"].map(|it| page.confirmed(it).replace("m1", "m2"));
     // etcd decides whether the other two are enough.
-    let removed = cluster.run_expecting(0, &["member", "remove", "m2", "--yes"]);
+    let removed = cluster.run_expecting(0, &guide::words(&remove));
     assert!(
         removed.stdout.contains("2 voting members, tolerates 0"),
         "{removed:?}"
@@ -209,7 +215,7 @@ fn a_host_that_is_down_is_left_for_later(cluster: &Cluster) {
     )
     .unwrap();
     assert_retired(m2);
-    cluster.run_expecting(0, &["member", "add", "m2", "--yes"]);
+    cluster.run_expecting(0, &guide::words(&add));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ use etcdha_testbed::{
 };
 
 use crate::kubernetes::masters::Masters;
-use crate::support::{BINARY, PROGRAM, bed};
+use crate::support::{PROGRAM, bed, binary};
 use crate::takeover::fixture::{assert_has, etcdha, shell};
 
 /// A hardened host: no bash, no python, read-only /tmp, and an sshd without sftp. `admin` has UID 0
@@ -73,12 +73,12 @@ fn each_works_or_is_refused_with_its_reason() {
     let dir = bed.scratch().unwrap();
     set_up_ssh(&[bed.host("m1"), bed.host("m2")], &dir).unwrap();
     KubeadmPki::on(bed.host("m1")).unwrap();
-    fs::copy(BINARY, dir.join("etcdha")).unwrap();
+    fs::copy(binary(), dir.join("etcdha")).unwrap();
     let fixture = Fixture { bed, dir };
     fixture.on_m1(HARDEN);
 
     let unknown = ["resolve hostname m8", "resolve hostname m9", "ssh m9"];
-    fixture.run_expecting(1, "kubeadm discover m8 m2 m9 --dry-run", &unknown);
+    fixture.run_expecting(1, "discover m8 m2 m9 --dry-run", &unknown);
     a_full_disk_is_passed_over(&fixture);
     a_user_who_cannot_become_root_is_told_why(&fixture);
     another_release_is_not_used(&fixture);
@@ -161,7 +161,7 @@ fn another_host_than_the_file_says(fixture: &Fixture) {
         }
         fs::write(&file, text).unwrap();
     };
-    let issue = format!("certs gen m2 --hosts --yes -v -c {}", file.display());
+    let issue = format!("certs gen m2 --on hosts --yes -v -c {}", file.display());
     declare(["m2", "admin@m1"]);
     fixture.run_expecting(3, &issue, &["[host-is-another]"]);
     // The log shows what is done on which host.
@@ -191,7 +191,7 @@ fn another_processor_needs_its_build(fixture: &Fixture) {
     fixture.run_expecting(1, CHECK, &["another processor, riscv64", &named]);
     fs::copy("/bin/false", &build).unwrap();
     fixture.run_expecting(1, CHECK, &["or is of another release", &named]);
-    fs::copy(BINARY, &build).unwrap();
+    fs::copy(binary(), &build).unwrap();
     fixture.run_expecting(0, CHECK, &["copied etcdha"]);
 }
 

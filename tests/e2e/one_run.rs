@@ -8,11 +8,13 @@ use etcdha_testbed::{Bed, BedConfig, EtcdRelease, Output};
 use etcdha_workflow::receipts::store::list;
 
 use crate::cluster::Cluster;
+use crate::guide::{self, Guide};
 use crate::member_add::run::Run;
 use crate::node_check::{SETTINGS, host_to_prepare};
 use crate::operator::expect_code;
 use crate::support::{PROGRAM, TIMEOUT};
 
+const PAGE: &str = "emergency/interrupted.md";
 const REPLACE: [&str; 4] = ["member", "replace", "m3", "--yes"];
 
 /// A second operator on the same machine, with a state directory of their own.
@@ -28,7 +30,8 @@ fn as_colleague(cluster: &Cluster, code: i32, arguments: &[&str]) -> Output {
 
 /// What `status` tells the colleague, whatever its exit code.
 fn status(cluster: &Cluster) -> String {
-    let output = colleague(cluster, &["status"]).output().unwrap();
+    let status = Guide::read(PAGE).command("status");
+    let output = colleague(cluster, &guide::words(&status)).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     Vec::from_iter(text.split_whitespace()).join(" ")
 }
@@ -72,8 +75,14 @@ fn an_interrupted_run_blocks_others_until_it_is_resumed(cluster: &Cluster) {
         assert!(refused.contains(words), "{refused}");
     }
     assert!(status(cluster).contains("etcdha resume"));
+    let page = Guide::read(PAGE);
+    let history = as_colleague(cluster, 0, &guide::words(&page.command("history"))).stdout;
+    assert!(history.contains("unfinished"), "{history}");
 
-    as_colleague(cluster, 0, &["resume", "--yes"]);
+    let [dry_run, resume] = page.commands("resume").try_into().unwrap();
+    as_colleague(cluster, 0, &guide::words(&dry_run));
+    assert!(status(cluster).contains("etcdha resume"));
+    as_colleague(cluster, 0, &guide::words(&format!("{resume} --yes")));
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
     assert!(!status(cluster).contains("unfinished"));
     let nothing = cluster.run_expecting(0, &["resume", "--yes"]).stderr;

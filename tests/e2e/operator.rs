@@ -9,7 +9,7 @@ use std::time::Instant;
 use etcdha_model::{Sha256, hex};
 use etcdha_testbed::{Host, Output, capture, set_up_ssh};
 
-use crate::support::BINARY;
+use crate::support::binary;
 
 /// How etcdha accesses the files of hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(crate) fn use_ssh(dir: &Path, hosts: &[Host]) {
 /// Puts etcdha on the hosts as an earlier run would leave it. Copying it over ssh takes seconds,
 /// and is covered by `over_ssh`, `odd_hosts` and the demos.
 pub(crate) fn preinstall_binary(hosts: &[Host]) {
-    let digest = hex(&Sha256::digest(fs::read(BINARY).unwrap()));
+    let digest = hex(&Sha256::digest(fs::read(binary()).unwrap()));
     for host in hosts {
         // On hosts with systemd, the operator is not root.
         let directory = if host.has_systemd() {
@@ -44,7 +44,11 @@ pub(crate) fn preinstall_binary(hosts: &[Host]) {
         };
         let directory = host.path(directory);
         fs::create_dir_all(&directory).unwrap();
-        fs::copy(BINARY, directory.join(format!("etcdha-{}", &digest[..16]))).unwrap();
+        fs::copy(
+            binary(),
+            directory.join(format!("etcdha-{}", &digest[..16])),
+        )
+        .unwrap();
         if host.has_systemd() {
             host.check(&["chown", "-R", "admin:", "/home/admin/.cache"])
                 .unwrap();
@@ -81,7 +85,7 @@ pub(crate) fn declare(dir: &Path, hosts: &[Host], text: &str) {
 
 /// An etcdha command in the operator's directory, with a clean environment.
 pub(crate) fn etcdha(dir: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(binary());
     let home = dir.join(HOME).display().to_string();
     command
         .args(arguments)

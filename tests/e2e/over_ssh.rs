@@ -152,7 +152,6 @@ fn a_new_machine_needs_one_command(fixture: &Fixture) -> String {
     fixture.run(
         0,
         &[
-            "kubeadm",
             "discover",
             "m1",
             &others[0],
@@ -540,9 +539,7 @@ async fn all_data_is_replaced(fixture: &Fixture, writes: &[Acked]) {
     fixture.run(0, &["snapshot", "save", "etcd.db"]);
     let later = fixture.cluster.load(10).await;
     let restore = [
-        "snapshot",
         "restore",
-        "--cluster",
         "etcd.db",
         "--yes",
         "--replace-running",

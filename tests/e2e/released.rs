@@ -2,10 +2,12 @@
 //! an earlier release. The tests in `tests/cli` do the same for all that needs no cluster.
 
 use std::collections::BTreeSet;
+use std::fs::{self, File};
 use std::process::Stdio;
 
 use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_testbed::{capture, wait};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::kubernetes::masters::Masters;
 use crate::support::{TIMEOUT, json};
@@ -47,6 +49,8 @@ fn documents_and_metrics_keep_the_fields_of_a_release() {
 
 fn scrape(hosts: &Masters) -> String {
     let mut command = hosts.etcdha(&["exporter"]);
+    let log = hosts.file("exporter.log");
+    command.stderr(File::create(&log).unwrap());
     let mut exporter = command.stdout(Stdio::null()).spawn().unwrap();
     let metrics = wait::until("the exporter's first check", TIMEOUT, || {
         let curl = ["curl", "-fsS", "http://127.0.0.1:9379/metrics"];
@@ -54,9 +58,13 @@ fn scrape(hosts: &Masters) -> String {
         anyhow::ensure!(text.contains("etcdha_member_up"), "{text}");
         Ok(text)
     });
-    exporter.kill().unwrap();
-    exporter.wait().unwrap();
-    metrics.unwrap()
+    // systemd stops a service this way, and counts any other exit code as a failure.
+    kill_process(Pid::from_child(&exporter), Signal::TERM).unwrap();
+    let (status, metrics) = (exporter.wait().unwrap(), metrics.unwrap());
+    let printed = fs::read_to_string(log).unwrap();
+    assert_eq!(status.code(), Some(0), "{printed}");
+    assert!(printed.contains("The exporter has stopped."), "{printed}");
+    metrics
 }
 
 /// Returns each metric with each of its labels, such as `etcdha_member_up member`.

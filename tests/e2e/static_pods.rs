@@ -7,7 +7,7 @@ use etcdha_testbed::{Binaries, EtcdRelease, KubeadmPki, KubeletConfig, manifest,
 
 use crate::cluster::Cluster;
 use crate::member_add::run::Run;
-use crate::support::{BINARY, Member, TIMEOUT, bed};
+use crate::support::{Member, TIMEOUT, bed, binary};
 
 const RELEASE: EtcdRelease = EtcdRelease::V3_5;
 
@@ -16,7 +16,7 @@ async fn single_member() -> Cluster {
     let etcd = Binaries::find().etcd(RELEASE).unwrap();
     for host in bed.hosts() {
         let kubelet = KubeletConfig::new().program("etcd", &etcd);
-        let kubelet = kubelet.program("etcdha", Path::new(BINARY));
+        let kubelet = kubelet.program("etcdha", Path::new(binary()));
         let kubelet = kubelet.without_apiserver().restarting_old_containers();
         host.start_kubelet(kubelet).unwrap();
     }
@@ -42,7 +42,7 @@ async fn pods_are_replaced_under_a_kubelet_without_apiserver() {
     cluster.write_file(file.split("- name: m2").next().unwrap());
     let acked = cluster.load(20).await;
     cluster.run_expecting(0, &["snapshot", "save", "etcd.db"]);
-    let restore = ["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
+    let restore = ["restore", "etcd.db", "--yes"];
     let restore = cluster.etcdha(&[&restore[..], &["--replace-running"]].concat());
     let mut run = Run::of(restore, TIMEOUT);
     // This kubelet never stops the old member and even starts it again, so etcdha has stopped it

@@ -2,8 +2,9 @@
 //!
 //! Invariant: every wait is limited by [`TIMEOUT`], so a hanging test ends by itself.
 
-use std::env;
+use std::sync::LazyLock;
 use std::time::Duration;
+use std::{env, fs};
 
 use etcdha_testbed::etcd::{ClientTls, wait_healthy};
 use etcdha_testbed::{
@@ -17,8 +18,18 @@ pub(crate) const PROGRAM: Program = Program::Test("support::program");
 /// Longer than anything takes on a machine that is busy with compilers and shares half of its CPUs.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The etcdha binary under test.
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_etcdha");
+/// Returns the path of the etcdha binary under test: the one that `ETCDHA` names, or else Cargo's.
+pub(crate) fn binary() -> &'static str {
+    static PATH: LazyLock<String> = LazyLock::new(|| {
+        let Some(named) = env::var_os("ETCDHA").filter(|it| !it.is_empty()) else {
+            return env!("CARGO_BIN_EXE_etcdha").to_owned();
+        };
+        // The tests run it from other directories.
+        let path = fs::canonicalize(named).expect("ETCDHA names an existing file");
+        path.display().to_string()
+    });
+    &PATH
+}
 
 #[test]
 fn program() {

@@ -3,13 +3,13 @@
 use etcdha_testbed::{EtcdRelease, Host, require_tool};
 use serde_json::Value;
 
-use crate::support::{BINARY, Member, bed};
+use crate::support::{Member, bed, binary};
 
 fn status(host: &Host, member: &Member) -> Value {
     let file = |path: &std::path::Path| path.display().to_string();
     let tls = &member.tls;
     let (ca, cert, key) = (file(&tls.ca), file(&tls.cert), file(&tls.key));
-    let program = BINARY;
+    let program = binary();
     let mut args = vec![program, "status", "--endpoints=https://127.0.0.1:2379"];
     args.extend([
         "--cacert", &ca, "--cert", &cert, "--key", &key, "-o", "json",

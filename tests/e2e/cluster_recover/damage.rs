@@ -174,7 +174,7 @@ async fn a_single_member_is_saved_from_its_log_or_from_its_database() {
     fixture.recover(&undecided).expect(60, true, &[]);
     // A host that is set up as a member may have had the cluster's real data.
     let hosts = Hosts::with(&[intact.clone(), Disk::default()]);
-    let etcd = format!("--etcd={}", new.display());
+    let etcd = format!("--etcd-binary={}", new.display());
     hosts.recover(&[&etcd]).expect(60, true, &[]);
     let units = hosts.0.path().join("m1/etc/systemd/system");
     fs::create_dir_all(&units).unwrap();
@@ -197,7 +197,7 @@ async fn a_single_member_is_saved_from_its_log_or_from_its_database() {
     let log = File::open(dir.join("m0/var/lib/etcd/member").join(LOG)).unwrap();
     let long_ago = SystemTime::now() - Duration::from_secs(40 * 86_400 + 60);
     log.set_modified(long_ago).unwrap();
-    let refused = hosts.recover(&[&format!("--etcd={}", old.display())]);
+    let refused = hosts.recover(&[&format!("--etcd-binary={}", old.display())]);
     refused.assert_messages(&["[etcd-release-differs]", "the data needs etcd 3.5"]);
     hosts
         .recover(&[])
@@ -234,7 +234,7 @@ async fn a_single_member_is_saved_from_its_log_or_from_its_database() {
     );
     fs::write(&flaky, script).unwrap();
     fs::set_permissions(&flaky, fs::Permissions::from_mode(0o700)).unwrap();
-    let recovered = hosts.recover(&[&format!("--etcd={}", flaky.display())]);
+    let recovered = hosts.recover(&[&format!("--etcd-binary={}", flaky.display())]);
     recovered.expect(60, true, &["panic: oh", "made of the database of m0 and"]);
 }
 
@@ -299,7 +299,7 @@ async fn the_intact_parts_of_several_disks_are_combined() {
     }
     fixture
         .recover(&disks)
-        .assert_messages(&["[nothing-left]", "snapshot restore --cluster"]);
+        .assert_messages(&["[nothing-left]", "etcdha restore FILE"]);
 }
 
 #[tokio::test]

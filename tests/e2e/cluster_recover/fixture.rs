@@ -1,5 +1,5 @@
 //! Data directories that real members left behind when they were killed one after the other, and
-//! `cluster recover --save-only` on damaged copies of them.
+//! `recover --save-only` on damaged copies of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -237,7 +237,7 @@ impl Fixture {
 
     /// Recovers from these disks with the fixture's etcd.
     pub(super) fn recover(&self, disks: &[Disk]) -> Recovered {
-        Hosts::with(disks).recover(&[&format!("--etcd={}", self.etcd.display())])
+        Hosts::with(disks).recover(&[&format!("--etcd-binary={}", self.etcd.display())])
     }
 }
 
@@ -281,7 +281,7 @@ impl Hosts {
 
     pub(super) fn recover(&self, more: &[&str]) -> Recovered {
         let dir = self.0.path();
-        let line = "cluster recover rescued.db --save-only --scratch=. -o json \
+        let line = "recover rescued.db --save-only --scratch=. -o json \
                     --endpoints=http://127.0.0.1:1";
         let words: Vec<_> = line.split(' ').chain(more.iter().copied()).collect();
         // The machine may have an etcd of its own.

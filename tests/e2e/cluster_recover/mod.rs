@@ -13,6 +13,7 @@ use etcdha_testbed::etcd::{Acked, load, wait_healthy};
 use etcdha_testbed::{Binaries, EtcdRelease, Host, Writer, WriterConfig, wait};
 
 use crate::cluster::Cluster;
+use crate::guide::{self, Guide};
 use crate::member_add::run::Run;
 use crate::support::{TIMEOUT, json};
 use crate::which_cluster::second_cluster::allow_bootstrap;
@@ -24,7 +25,7 @@ const WRITERS: usize = 4;
 
 pub(crate) fn etcd_flag() -> String {
     format!(
-        "--etcd={}",
+        "--etcd-binary={}",
         Binaries::find().etcd(EtcdRelease::V3_5).unwrap().display()
     )
 }
@@ -39,10 +40,7 @@ fn keys_in(bytes: &[u8]) -> BTreeSet<String> {
 
 fn recover(cluster: &Cluster, code: i32, words: &[&str]) -> String {
     let etcd = etcd_flag();
-    let recovered = cluster.run_expecting(
-        code,
-        &[&["cluster", "recover", &etcd, "--yes"], words].concat(),
-    );
+    let recovered = cluster.run_expecting(code, &[&["recover", &etcd, "--yes"], words].concat());
     format!("{}{}", recovered.stdout, recovered.stderr)
 }
 
@@ -51,7 +49,7 @@ async fn an_unreachable_cluster_is_left_alone(cluster: &Cluster) {
     let writer = cluster.writer().await;
     let etcd = etcd_flag();
     let ca = format!("--cacert={}", cluster.tls.cert.display());
-    let recover = ["cluster", "recover", "early.db", &etcd, &ca, "--yes"];
+    let recover = ["recover", "early.db", &etcd, &ca, "--yes"];
     let refused = cluster.run_expecting(3, &recover).stderr;
     assert!(refused.contains("[quorum-unknown]"), "{refused}");
     assert_eq!(writer.stop().failed, [""; 0]);
@@ -74,7 +72,7 @@ async fn a_quorum_that_returns_keeps_its_writes(cluster: &Cluster) {
     let repair = damage_log(m3);
     m1.partition(m2).unwrap();
     let etcd = etcd_flag();
-    let words = ["cluster", "recover", "late.db", &etcd, "--timeout=2s"];
+    let words = ["recover", "late.db", &etcd, "--timeout=2s"];
     wait::until_true("the quorum to be lost", TIMEOUT, || {
         let dry = cluster.run(&[&words[..], &["--dry-run"]].concat());
         dry.status.success()
@@ -137,16 +135,7 @@ async fn one_disk_of_three_is_enough_to_recover() {
 
     // A file of this name is left from an earlier disaster.
     fs::rename(cluster.dir.join("0-0.db"), cluster.dir.join("rescued.db")).unwrap();
-    let dry = cluster.run_expecting(
-        0,
-        &[
-            "cluster",
-            "recover",
-            "rescued.db",
-            &etcd_flag(),
-            "--dry-run",
-        ],
-    );
+    let dry = cluster.run_expecting(0, &["recover", "rescued.db", &etcd_flag(), "--dry-run"]);
     assert!(dry.stdout.contains("cluster prod (2 members)"), "{dry:?}");
     assert!(!cluster.dir.join("rescued-2.db").exists());
     allow_bootstrap(cluster.host("m1"));
@@ -178,7 +167,9 @@ async fn one_disk_of_three_is_enough_to_recover() {
     }
     cluster.assert_has_writes("m1", &acked).await;
     assert!(recover(&cluster, 0, &["rescued.db"]).contains("Nothing to do"));
-    cluster.run_expecting(0, &["member", "add", "m3", "--yes"]);
+    // Of the page's two hosts, only m3 was left out here.
+    let add = Guide::read("emergency/quorum-lost.md").confirmed("member add");
+    cluster.run_expecting(0, &guide::words(&add.replace(" m2", "")));
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
     cluster.assert_has_writes("m3", &acked).await;
     a_resumed_recovery_reports_that_nothing_is_lost(&cluster);
@@ -220,7 +211,7 @@ fn a_resumed_recovery_reports_that_nothing_is_lost(cluster: &Cluster) {
     }
     let _ = damage_log(cluster.host("m1"));
     let etcd = etcd_flag();
-    let line = "cluster recover later.db --without=m2,m3 --timeout=2s --yes -o json";
+    let line = "recover later.db --without=m2,m3 --timeout=2s --yes -o json";
     let words: Vec<_> = line.split(' ').chain([etcd.as_str()]).collect();
     let mut run = Run::of(cluster.etcdha(&words), TIMEOUT);
     run.wait_for(false, &["swap data"]);

@@ -58,7 +58,7 @@ fn no_command_takes_the_cluster_for_dead(fixture: &Fixture) {
         let output = capture(&mut etcdha).unwrap();
         let text = output.stdout + &output.stderr;
         assert!(text.contains("ETCDHA_USER"), "{command}: {text}");
-        for untrue in [" down ", "no quorum", "cluster recover", "cut off"] {
+        for untrue in [" down ", "no quorum", "etcdha recover", "cut off"] {
             assert!(!text.contains(untrue), "{command}: {text}");
         }
         (output.status.code(), text)
@@ -67,9 +67,9 @@ fn no_command_takes_the_cluster_for_dead(fixture: &Fixture) {
         run("status", user);
         run("doctor", user);
         for command in [
-            "snapshot restore --cluster with-user.db --yes",
+            "restore with-user.db --yes",
             "snapshot save other.db",
-            "cluster recover rescued.db --yes",
+            "recover rescued.db --yes",
             "member restart --yes",
             "member replace m3 --yes",
         ] {

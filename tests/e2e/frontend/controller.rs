@@ -4,7 +4,7 @@ use etcdha_testbed::wait;
 
 use super::fixture::Fixture;
 use super::programs::TLS_SERVER;
-use crate::support::{BINARY, TIMEOUT};
+use crate::support::{TIMEOUT, binary};
 
 #[test]
 fn the_controller_tracks_health_repairs_reloads_and_leaves_its_rules_on_exit() {
@@ -13,7 +13,7 @@ fn the_controller_tracks_health_repairs_reloads_and_leaves_its_rules_on_exit() {
     let file = fixture.file("care", [1, 1, 1], "probe: {ca: /run/not-there-yet.crt}\n");
     let mut controller = fixture
         .worker()
-        .spawn("care", &[BINARY, "frontend", "run", "--config", &file])
+        .spawn("care", &[binary(), "frontend", "run", "--config", &file])
         .unwrap();
     let wait_log = |what: &str| {
         wait::until_true(what, TIMEOUT, || {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use etcdha_testbed::{Bed, Daemon, Host, Output, require_tool, wait};
 
 use super::programs::SERVER;
-use crate::support::{BINARY, TIMEOUT, bed};
+use crate::support::{TIMEOUT, bed, binary};
 
 pub(crate) const VIP: &str = "169.254.247.1";
 /// Longest wait for a change; the interval of the probes is a second.
@@ -76,7 +76,7 @@ impl Fixture {
     }
 
     pub(super) fn frontend_on(&self, name: &str, code: i32, arguments: &str) -> Output {
-        let mut command = vec![BINARY, "frontend"];
+        let mut command = vec![binary(), "frontend"];
         command.extend(arguments.split_whitespace());
         let output = self.host(name).run(&command).unwrap();
         let found = output.status.code();
@@ -162,7 +162,15 @@ impl Fixture {
 
     /// How many masters the kernel sends connections to.
     pub(super) fn in_use(&self, file: &str) -> usize {
-        let command = [BINARY, "frontend", "status", "--config", file, "-o", "json"];
+        let command = [
+            binary(),
+            "frontend",
+            "status",
+            "--config",
+            file,
+            "-o",
+            "json",
+        ];
         let output = self.worker().run(&command).unwrap();
         output.stdout.matches("\"in use\"").count()
     }

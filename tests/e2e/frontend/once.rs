@@ -42,14 +42,20 @@ fn a_worker_reaches_every_master_and_the_table_reads_as_nft_lists_it() {
     fixture.frontend_on("m1", 0, &format!("once {} --yes", fixture.all_flags()));
     assert_eq!(fixture.answers("m1", VIP, 6), EVEN);
 
-    fixture.frontend(0, &format!("clean --vip {VIP} --plane nft --yes"));
+    fixture.frontend(
+        0,
+        &format!("remove --this-host --vip {VIP} --plane nft --yes"),
+    );
     assert!(!fixture.nft("list tables").contains("etcdha"));
     let routes = fixture
         .worker()
         .run(&["ip", "route", "show", "table", "local"])
         .unwrap();
     assert!(!routes.stdout.contains(VIP), "{}", routes.stdout);
-    let again = fixture.frontend(0, &format!("clean --vip {VIP} --plane nft --yes"));
+    let again = fixture.frontend(
+        0,
+        &format!("remove --this-host --vip {VIP} --plane nft --yes"),
+    );
     assert!(
         again.stdout.contains("Nothing was there"),
         "{}",

@@ -3,7 +3,7 @@
 use etcdha_testbed::Output;
 
 use super::fixture::{EVEN, Fixture, VIP};
-use crate::support::BINARY;
+use crate::support::binary;
 
 /// A worker on which etcdha runs locally, so the plan configures its kernel too.
 struct Worker<'s> {
@@ -60,16 +60,18 @@ impl Worker<'_> {
 
     fn arguments(command: &str) -> Vec<String> {
         let arguments = format!("{command} --config /var/lib/etcdha/etcdha.yaml --yes");
-        let ca = command
-            .contains("install")
-            .then_some(" --nodes w1 --ca /var/lib/etcdha/ca.crt");
-        let arguments = arguments + ca.unwrap_or_default();
+        let arguments = arguments
+            + match command.split(' ').nth(1) {
+                Some("install") => " w1 --ca /var/lib/etcdha/ca.crt",
+                Some("remove") => " w1",
+                _ => "",
+            };
         arguments.split_whitespace().map(str::to_owned).collect()
     }
 
     fn run(&self, command: &str) -> Output {
         let arguments = Self::arguments(command);
-        let program = [BINARY].into_iter();
+        let program = [binary()].into_iter();
         let argv: Vec<_> = program
             .chain(arguments.iter().map(String::as_str))
             .collect();
@@ -81,7 +83,7 @@ impl Worker<'_> {
     /// Runs the command and kills it after `millis` milliseconds.
     fn killed(&self, command: &str, millis: u32) {
         let (arguments, time) = (Self::arguments(command), format!("0.{millis:03}"));
-        let program = ["timeout", "--signal=KILL", &time, BINARY];
+        let program = ["timeout", "--signal=KILL", &time, binary()];
         let argv: Vec<_> = program
             .into_iter()
             .chain(arguments.iter().map(String::as_str))
@@ -126,16 +128,16 @@ fn a_local_install_survives_kills_and_is_removed_without_a_trace() {
     worker.run("frontend install");
     assert_eq!(fixture.answers("w1", Worker::NAME, 6), EVEN);
     for millis in [10, 20, 30, 45, 60, 90] {
-        worker.killed("frontend install --remove", millis);
+        worker.killed("frontend remove", millis);
     }
-    worker.run("frontend install --remove");
+    worker.run("frontend remove");
     assert_eq!(
         (worker.traces().as_str(), worker.hosts().as_str()),
         ("", Worker::HOSTS)
     );
 
-    worker.run("frontend install --by unit");
-    fixture.frontend(0, "clean --yes");
+    worker.run("frontend install --as systemd");
+    fixture.frontend(0, "remove --this-host --yes");
     assert_eq!(
         (worker.traces().as_str(), worker.hosts().as_str()),
         ("", Worker::HOSTS)

@@ -5,7 +5,7 @@ use rustix::process::Signal;
 
 use super::fixture::{Fixture, SOON, VIP};
 use super::programs::TLS_SERVER;
-use crate::support::BINARY;
+use crate::support::binary;
 
 /// The second master's address, in a second network that the node is also in.
 const OWN: &str = "10.78.0.12";
@@ -94,7 +94,7 @@ fn clients_reach_servers_in_two_networks_and_a_competing_dnat_is_reported() {
     let fixture = &scenario.fixture;
     scenario.frontend(0, "once --yes");
     assert_eq!(scenario.answers(), ["m1", "m2"]);
-    let program = BINARY;
+    let program = binary();
     let args = [program, "frontend", "run", "--config", &scenario.file];
     let mut controller = fixture.worker().spawn("care", &args).unwrap();
     scenario.wait_log(&format!("server {OWN}:6443 was unknown, is ready"));
@@ -166,7 +166,7 @@ fn without_controller(scenario: &Scenario) {
         "{status}"
     );
 
-    let list = format!("clean --vip {VIP} --plane nft --yes {state}");
+    let list = format!("remove --this-host --vip {VIP} --plane nft --yes {state}");
     scenario.fixture.frontend(0, &list);
     let path = scenario
         .fixture

@@ -60,8 +60,8 @@ fn each_proxy_accepts_its_configuration() {
             for (kind, program, words) in checks {
                 let binary = etcdha().display().to_string();
                 let output = host.run(&[
-                    &binary, "frontend", "write", kind, "--node", "m1", "--config", &file,
-                    "--binary", &binary, "--dir", "/run", "--yes",
+                    &binary, "render", "frontend", kind, "--node", "m1", "--config", &file,
+                    "--binary", &binary, "--out", "/run", "--yes",
                 ]);
                 let output = output.unwrap();
                 assert!(
@@ -86,14 +86,14 @@ fn each_proxy_accepts_its_configuration() {
     let file = fixture.scratch_path("checked.yaml").display().to_string();
     let output = host.run(&[
         &binary,
+        "render",
         "frontend",
-        "write",
         "keepalived",
         "--node",
         "m1",
         "--config",
         &file,
-        "--dir",
+        "--out",
         "/run",
         "--yes",
     ]);

@@ -7,7 +7,7 @@ use etcdha_testbed::pki::Leaf;
 use etcdha_testbed::{Bed, Binaries, Daemon, Host, KubeadmPki, require_tool, wait};
 
 use super::history::History;
-use crate::support::{BINARY, PROGRAM, TIMEOUT, bed};
+use crate::support::{PROGRAM, TIMEOUT, bed, binary};
 
 /// The port of proxies on masters.
 pub(super) const PORT: u16 = 8443;
@@ -103,7 +103,7 @@ impl Fixture {
     /// module.
     fn programs(&self) {
         let program = self.scratch_path("etcdha");
-        std::fs::copy(BINARY, &program).unwrap();
+        std::fs::copy(binary(), &program).unwrap();
         let module = Binaries::find().nginx_stream().unwrap();
         let script = format!(
             "set -e; mkdir -p /run/bin /etc/haproxy /etc/keepalived /etc/nginx/modules-enabled /var/lib/haproxy\n\
@@ -184,13 +184,13 @@ impl Fixture {
         self.host(name).spawn(log, &args).unwrap()
     }
 
-    /// Runs `frontend write` to put the files of one kind on a host.
+    /// Runs `render frontend` to put the files of one kind on a host.
     pub(super) fn write(&self, name: &str, kind: &str) {
         let file = self.path("etcdha.yaml");
         let output = self
             .host(name)
             .run(&[
-                ETCDHA, "frontend", "write", kind, "--node", name, "--config", &file, "--binary",
+                ETCDHA, "render", "frontend", kind, "--node", name, "--config", &file, "--binary",
                 ETCDHA, "--yes",
             ])
             .unwrap();
@@ -206,8 +206,8 @@ impl Fixture {
     fn capabilities(&self, name: &str, program: &str) -> String {
         let file = self.path("etcdha.yaml");
         let args = [
-            ETCDHA, "frontend", "write", program, "--node", name, "--config", &file, "--binary",
-            ETCDHA, "--image", "any", "--stdout",
+            ETCDHA, "render", "frontend", program, "--node", name, "--config", &file, "--binary",
+            ETCDHA, "--image", "any", "--out=-",
         ];
         let written = self.host(name).run(&args).unwrap();
         let (_, list) = written.stdout.split_once("add:").unwrap();

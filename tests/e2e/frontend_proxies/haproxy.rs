@@ -59,8 +59,9 @@ impl Faulty {
     #[expect(clippy::print_stderr, reason = "a test tells what it measured")]
     fn report(self, what: &str) -> Faulty {
         eprintln!(
-            "{what}: {} failed, the last one began {:?} after the fault; back after {:?}",
+            "{what}: {} of {} failed, the last one began {:?} after the fault; back after {:?}",
             self.history.failed(0, u64::MAX),
+            self.history.0.len(),
             self.history.outage(self.begun),
             self.history.recovery_time("m2", self.ended)
         );

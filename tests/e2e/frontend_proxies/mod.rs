@@ -1,4 +1,4 @@
-//! haproxy, keepalived and nginx as `frontend write` renders them, run by the real programs.
+//! haproxy, keepalived and nginx as `render frontend` renders them, run by the real programs.
 //!
 //! keepalived with IPVS is tested in a VM guest (`tests/ipvs`), since not every kernel has it.
 

@@ -1,4 +1,4 @@
-//! Confirms that what `frontend lint` calls an error really is one, by running the real programs
+//! Confirms that what `lint` calls an error really is one, by running the real programs
 //! with the files of the lint tests.
 
 use std::path::Path;
@@ -47,7 +47,7 @@ fn put_file(fixture: &Fixture, host: &str, text: &str, path: &str) -> String {
 /// Whether lint finds an error in the files.
 fn has_errors(fixture: &Fixture, files: &[String]) -> bool {
     let program = etcdha().display().to_string();
-    let mut args = vec![program.as_str(), "frontend", "lint"];
+    let mut args = vec![program.as_str(), "lint"];
     args.extend(files.iter().map(String::as_str));
     let output = fixture.host("m1").run(&args).unwrap();
     match output.status.code() {

@@ -108,6 +108,24 @@ fn a_drained_server_keeps_its_connections_and_gets_no_new_ones_until_it_is_undra
     without_controller(&mut node);
 }
 
+/// The controller's own file has no names, so the command gets a cluster file.
+fn drain_by_name(node: &ControlledNode, name: &str) {
+    let members = ["m1", "m2", "m3"]
+        .map(|name| format!("- {{name: {name}, address: {}}}\n", node.address(name)));
+    let text = format!(
+        "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.16}}\n\
+         frontend: {{vip: {VIP}, plane: nft}}\nmembers:\n{}",
+        members.concat()
+    );
+    let file = node.fixture.bed.scratch().unwrap().join("cluster.yaml");
+    std::fs::write(&file, text).unwrap();
+    let (file, state) = (file.display(), &node.state);
+    let drain = format!("drain {name} --yes --config {file} --state-dir {state}");
+    let done = node.fixture.frontend(0, &drain).stdout;
+    let expected = format!("{}:6443 gets no new connections", node.address(name));
+    assert!(done.contains(&expected), "{done}");
+}
+
 fn what_is_refused(node: &ControlledNode, others: &[&str]) {
     let refused = node.frontend(3, "drain 192.0.2.1 --yes");
     assert!(
@@ -115,7 +133,8 @@ fn what_is_refused(node: &ControlledNode, others: &[&str]) {
         "{}",
         refused.stderr
     );
-    node.frontend(0, &format!("drain {} --yes", node.address(others[0])));
+    drain_by_name(node, others[0]);
+    assert_eq!(node.answers(4), others[1..]);
     let last = node.address(others[1]);
     let refused = node.frontend(3, &format!("drain {last} --yes"));
     assert!(refused.stderr.contains("last-server"), "{}", refused.stderr);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use etcdha_testbed::{Daemon, Output, wait};
 
 use crate::frontend::{Fixture, SOON, TLS_SERVER, VIP};
-use crate::support::BINARY;
+use crate::support::binary;
 
 /// Where the controller listens on a host.
 const CONTROLLER_URL: &str = "http://127.0.0.1:10269";
@@ -54,7 +54,7 @@ impl ControlledNode {
             "frontend run --config {} --state-dir {}",
             self.file, self.state
         );
-        let mut command = vec![BINARY];
+        let mut command = vec![binary()];
         command.extend(args.split(' '));
         self.fixture.worker().spawn(name, &command).unwrap()
     }

@@ -46,7 +46,7 @@ const CONFIG: &str = "m1/etc/kubernetes/kubeadm.yaml";
 fn init(text: &str, phases: &[&str]) -> Masters {
     let masters = Masters::declare(text);
     masters.write("m1/etc/kubernetes/keep", "");
-    masters.etcdha(&format!("kubeadm config --out {CONFIG}"));
+    masters.etcdha(&format!("render kubeadm --out {CONFIG}"));
     for phase in phases {
         let args = format!("init phase {phase} --config /etc/kubernetes/kubeadm.yaml");
         masters.ensure_kubeadm("m1", &args);
@@ -58,7 +58,7 @@ fn init(text: &str, phases: &[&str]) -> Masters {
 fn a_stacked_etcd_of_kubeadm_is_the_one_that_etcdha_would_set_up() {
     let masters = init(STACKED, &["certs all", "etcd local", "control-plane all"]);
     let by_kubeadm = masters.pod("m1", "etcd");
-    let own = pod(&masters.etcdha("manifest etcd m1 --initial-members m1"));
+    let own = pod(&masters.etcdha("render static-pod m1 --initial-members m1"));
     assert_eq!(flags(&by_kubeadm), flags(&own));
     for part in ["annotations", "labels", "name", "namespace"] {
         assert_eq!(
@@ -161,7 +161,7 @@ fn kubeadm_lists_the_images_that_are_declared() {
 #[test]
 fn a_joining_node_needs_its_token_filled_in_and_nothing_else() {
     let masters = Masters::declare(STACKED);
-    let text = masters.etcdha("kubeadm config --kind join --node m2");
+    let text = masters.etcdha("render kubeadm --kind join --node m2");
     masters.write("m2/join.yaml", &text);
     let empty = masters.kubeadm("m2", "config migrate --old-config /join.yaml");
     assert!(!empty.status.success(), "{empty:?}");

@@ -45,7 +45,7 @@ fn set_up(masters: &Masters, name: &str) {
         }
     }
     let out = format!("{name}/etc/kubernetes/kubeadm.yaml");
-    masters.etcdha(&format!("kubeadm config --node {name} --out {out}"));
+    masters.etcdha(&format!("render kubeadm --node {name} --out {out}"));
     for phase in [
         "certs all",
         "kubeconfig admin",
@@ -84,8 +84,8 @@ fn a_cluster_that_kubeadm_made_is_read_back() {
     let found = shown(&masters, "found.yaml");
     // kubeadm was given flags that etcdha sets by default; both files must resolve to the same.
     assert_eq!(found, declared);
-    let again = masters.etcdha("kubeadm config --kind cluster -c found.yaml");
-    assert_eq!(again, masters.etcdha("kubeadm config --kind cluster"));
+    let again = masters.etcdha("render kubeadm --kind cluster -c found.yaml");
+    assert_eq!(again, masters.etcdha("render kubeadm --kind cluster"));
 }
 
 #[test]
@@ -134,13 +134,13 @@ fn control_planes_of_an_external_etcd_are_distinguished_from_its_members() {
     );
     masters.write("m1/etc/kubernetes/keep", "");
     masters.write("e1/etc/kubernetes/manifests/keep", "");
-    masters.etcdha("kubeadm config --out m1/etc/kubernetes/kubeadm.yaml");
+    masters.etcdha("render kubeadm --out m1/etc/kubernetes/kubeadm.yaml");
     for phase in ["certs ca", "certs apiserver", "control-plane apiserver"] {
         let args = format!("init phase {phase} --config /etc/kubernetes/kubeadm.yaml");
         masters.ensure_kubeadm("m1", &args);
     }
     masters.etcdha(
-        "manifest etcd e1 --initial-members e1 --out e1/etc/kubernetes/manifests/etcd.yaml",
+        "render static-pod e1 --initial-members e1 --out e1/etc/kubernetes/manifests/etcd.yaml",
     );
     let output = masters.etcdha("kubeadm discover --root m1 --root e1 --dry-run -o json");
     let document: Value = serde_json::from_str(&output).unwrap();

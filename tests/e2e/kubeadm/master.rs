@@ -11,7 +11,7 @@ use etcdha_testbed::{Output, capture};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::BINARY;
+use crate::support::binary;
 
 /// A cluster file and the roots of its hosts.
 pub(super) struct Masters {
@@ -70,7 +70,7 @@ impl Masters {
     }
 
     fn run_etcdha(&self, words: &str) -> Output {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command
             .env_clear()
             .env("ETCDHA_STATE_DIR", self.path("state"))

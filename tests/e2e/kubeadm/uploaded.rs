@@ -1,4 +1,4 @@
-//! `kubeadm update` on a running master: the cluster file's settings arrive in the ConfigMap
+//! `config upload` on a running master: the cluster file's settings arrive in the ConfigMap
 //! `kubeadm-config`, and the cluster's own settings stay.
 
 use std::fs;
@@ -23,7 +23,7 @@ controllerManager:
 scheduler:
   extraEnvs: [{name: PLUGIN_PASSWORD, value: hush-hush}]";
 
-const UPDATE: [&str; 3] = ["kubeadm", "update", "--yes"];
+const UPDATE: [&str; 3] = ["config", "upload", "--yes"];
 
 fn stored_text(masters: &Masters) -> String {
     let map = ["-n", "kube-system", "configmap", "kubeadm-config"];
@@ -33,7 +33,7 @@ fn stored_text(masters: &Masters) -> String {
 }
 
 fn declare_quota_and_endpoint(masters: &Masters) {
-    masters.run_expecting(0, &["kubeadm", "discover", "m1"]);
+    masters.run_expecting(0, &["discover", "m1"]);
     let found = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
     let file = found.replace("\netcd:\n", "\netcd:\n  quotaBackendBytes: 4Gi\n");
     assert_ne!(file, found);
@@ -85,6 +85,7 @@ fn the_cluster_configuration_follows_the_cluster_file_and_keeps_all_else() {
     let receipts = fs::read_dir(masters.host("m1").path("/var/lib/etcdha/receipts")).unwrap();
     let receipts = receipts.map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap());
     let receipts: String = receipts.collect();
+    // Receipts keep the former name of a command.
     assert!(receipts.contains("kubeadm update") && !receipts.contains("hush"));
     masters.run_expecting(0, &["undo", "--yes"]);
     assert_eq!(stored_text(&masters), before);

@@ -8,7 +8,7 @@ use etcdha_testbed::{capture, wait};
 
 use super::masters::{Masters, READY};
 use crate::expiry::expire;
-use crate::support::{BINARY, json};
+use crate::support::{binary, json};
 use crate::takeover::fixture::{assert_has, etcdha, shell};
 
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
@@ -86,7 +86,7 @@ fn the_cause_of_each_fault_comes_first() {
 
 fn a_master_needs_no_cluster_file(masters: &Masters) {
     let m1 = masters.host("m1");
-    fs::copy(BINARY, m1.path("/usr/local/bin/etcdha")).unwrap();
+    fs::copy(binary(), m1.path("/usr/local/bin/etcdha")).unwrap();
     let run = |code: i32, command: &str| {
         let line = format!("cd /root; etcdha {command} 2>&1; echo exit $?");
         let said = m1.check(&["sh", "-c", &line]).unwrap().stdout;
@@ -101,7 +101,7 @@ fn a_master_needs_no_cluster_file(masters: &Masters) {
     run(0, "certs renew --all --yes");
     run(0, "certs check");
     assert_has(
-        &run(0, "defrag --always --allow-quorum-risk --yes"),
+        &run(0, "etcd defrag --force --allow-quorum-risk --yes"),
         "defragment",
     );
     wait_until_healthy(masters);

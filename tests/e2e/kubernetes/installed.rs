@@ -7,8 +7,8 @@ use std::process::Command;
 use etcdha_testbed::{BedConfig, Host, run, wait};
 
 use super::masters::{Masters, READY};
-use crate::guide::Guide;
-use crate::support::{BINARY, PROGRAM};
+use crate::guide::{Guide, words};
+use crate::support::{PROGRAM, binary};
 
 const VIP: &str = "169.254.247.1";
 const NAME: &str = "api.prod.test";
@@ -71,19 +71,45 @@ fn on_kubernetes_the_front_end_changes_its_form_and_the_snapshot_pod_saves() {
 
     let archive = masters.file("etcdha.tar");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/image");
-    let made = run(Command::new(script).arg(BINARY).arg(&archive)).unwrap();
+    let made = run(Command::new(script).arg(binary()).arg(&archive)).unwrap();
     worker.import_image(&archive).unwrap();
-    etcdha(&masters, 0, "frontend install --by pod");
+    etcdha(&masters, 0, "frontend install --as static-pod");
     balances_by(worker, POD);
 
     fs::remove_file(worker.path(ON_HOST)).unwrap();
     the_pod_stays_if_the_unit_does_not_run(&masters);
-    etcdha(&masters, 0, "frontend install --by unit");
+    etcdha(&masters, 0, "frontend install --as systemd");
     assert!(worker.path(ON_HOST).exists());
     balances_by(worker, UNIT);
 
     masters.host("m1").import_image(&archive).unwrap();
     the_snapshot_pod_saves(&masters, made.stdout.lines().last().unwrap());
+    it_is_removed_by_ssh_and_then_from_the_kernel(&masters);
+}
+
+fn it_is_removed_by_ssh_and_then_from_the_kernel(masters: &Masters) {
+    let worker = masters.host("w1");
+    let tables = || worker.check(&["nft", "list", "tables"]).unwrap().stdout;
+    let printed = etcdha(masters, 0, "frontend remove");
+    assert!(!worker.path(UNIT).exists());
+    let is_active = worker.check(&["systemctl", "is-active", "etcdha-frontend"]);
+    assert!(is_active.is_err(), "{is_active:?}");
+    let hosts = fs::read_to_string(worker.path("/etc/hosts")).unwrap();
+    assert!(!hosts.contains(NAME), "{hosts}");
+
+    // Only a command on the node itself changes its kernel, and the plan names that command.
+    assert!(tables().contains("etcdha"));
+    let advice = format!("frontend remove --this-host --vip {VIP}:6443");
+    assert!(words(&printed).join(" ").contains(&advice), "{printed}");
+    let command = format!("{ON_HOST} {advice} --yes");
+    let cleaned = worker.check(&words(&command)).unwrap().stdout;
+    assert!(
+        cleaned.contains("Nothing of the front end is left"),
+        "{cleaned}"
+    );
+    assert!(!tables().contains("etcdha"));
+    let again = etcdha(masters, 0, "frontend remove");
+    assert!(again.contains("Nothing to do"), "{again}");
 }
 
 fn the_pod_stays_if_the_unit_does_not_run(masters: &Masters) {
@@ -94,7 +120,7 @@ fn the_pod_stays_if_the_unit_does_not_run(masters: &Masters) {
     let printed = etcdha(
         masters,
         1,
-        "frontend install --by unit --binary /opt/etcdha",
+        "frontend install --as systemd --binary /opt/etcdha",
     );
     assert!(printed.contains("wrong processor"), "{printed}");
     balances_by(worker, POD);
@@ -106,7 +132,7 @@ fn the_snapshot_pod_saves(masters: &Masters, image: &str) {
     etcdha(masters, 0, &install);
     let list = ["snapshot", "list", "-o", "json"];
     let backups = masters.host("m1").path("/var/backups/etcd");
-    let listed = run(Command::new(BINARY).args(list).arg(backups)).unwrap();
+    let listed = run(Command::new(binary()).args(list).arg(backups)).unwrap();
     assert!(listed.stdout.contains("\"proven\""), "{listed:?}");
     let again = etcdha(masters, 0, &install);
     assert!(again.contains("in place already"), "{again}");

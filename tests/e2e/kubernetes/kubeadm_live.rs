@@ -218,7 +218,7 @@ fn a_master_moves(masters: &Masters) -> String {
 /// kubeadm rewrites etcd's manifest, which is harmless, and the apiserver's, which then has to be
 /// repointed again.
 fn an_upgrade_writes_what_kubeadm_knows(masters: &Masters, version: &str, address: &str) {
-    let repoint = ["apiserver", "repoint", "m2", "--yes"];
+    let repoint = ["etcd", "repoint", "m2", "--yes"];
     masters.run_expecting(0, &repoint);
     let repointed = masters.manifest("m2");
     let diff = ensure_kubeadm(masters, "m2", &["upgrade", "diff", version]).stdout;

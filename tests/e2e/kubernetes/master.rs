@@ -37,7 +37,7 @@ fn a_single_master_serves_and_keeps_its_data_through_a_power_failure() {
     whoami.args(["-c", "id -un; ssh m1 'id -un; sudo -n id -un'"]);
     let users = capture(&mut whoami).unwrap();
     assert_eq!(users.stdout, "admin\nadmin\nroot\n", "{users:?}");
-    masters.run_expecting(0, &["kubeadm", "discover", "m1"]);
+    masters.run_expecting(0, &["discover", "m1"]);
     kubectl
         .run(&["create", "configmap", "kept", "--from-literal=word=here"])
         .unwrap();

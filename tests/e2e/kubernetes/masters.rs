@@ -14,7 +14,7 @@ use etcdha_testbed::{
 
 use crate::member_add::run::Run;
 use crate::operator;
-use crate::support::{BINARY, PROGRAM};
+use crate::support::{PROGRAM, binary};
 
 /// An apiserver starts within 30 s; much later on a machine busy with compilers, and each crash
 /// adds a back-off.
@@ -33,7 +33,7 @@ impl Masters {
     /// Hosts with systemd on which nothing is set up yet, and the operator's machine `op`.
     pub(crate) fn booted(hosts: BedConfig) -> Masters {
         let bed = Bed::new(hosts.host(HostConfig::workstation("op"))).unwrap();
-        let operator = Operator::new(&bed, "op", Path::new(BINARY)).unwrap();
+        let operator = Operator::new(&bed, "op", Path::new(binary())).unwrap();
         let (_, nodes) = bed.hosts().split_last().unwrap();
         operator::preinstall_binary(nodes);
         Masters {

@@ -68,7 +68,7 @@ fn add_image_for_two_platforms(host: &Host) -> String {
     layer["digest"].as_str().unwrap().to_owned()
 }
 
-/// Runs `bundle packages` for a host with the test bed's images. Returns the file's name.
+/// Runs `node packages` for a host with the test bed's images. Returns the file's name.
 pub(crate) fn bundle(masters: &Masters, from: &str) -> &'static str {
     // It names the tag of the etcd image that the hosts have.
     write_kubeadm_config(masters.host(from), "").unwrap();
@@ -76,7 +76,7 @@ pub(crate) fn bundle(masters: &Masters, from: &str) -> &'static str {
     let image = format!("--image={TWO_PLATFORMS}");
     let source = ["--from", from, "--kubeadm-config", KUBEADM_CONFIG, &image];
     let file = "packages.tar.gz";
-    masters.run_expecting(0, &[&["bundle", "packages", file], &source[..]].concat());
+    masters.run_expecting(0, &[&["node", "packages", file], &source[..]].concat());
     file
 }
 
@@ -89,7 +89,7 @@ fn bare_hosts_become_a_cluster() {
         let output = masters.run_expecting(code, &Vec::from_iter(line.split(' ')));
         output.stdout + &output.stderr
     };
-    let said = etcdha(&masters, 3, "bundle packages --from source --image nginx");
+    let said = etcdha(&masters, 3, "node packages --from source --image nginx");
     assert!(said.contains("docker.io/library/nginx:latest"), "{said}");
     // This is what discard_unpacked_layers does after a pull.
     let source = masters.host("source");
@@ -102,13 +102,13 @@ fn bare_hosts_become_a_cluster() {
     let said = etcdha(
         &masters,
         3,
-        &format!("bundle packages --from source {options}"),
+        &format!("node packages --from source {options}"),
     );
     assert!(said.contains("discard_unpacked_layers"), "{said}");
     let file = bundle(&masters, "source");
     strip(masters.host("m1"));
     strip(masters.host("w1"));
-    let said = etcdha(&masters, 3, "bundle packages --from m1");
+    let said = etcdha(&masters, 3, "node packages --from m1");
     assert!(said.contains("m1: it has no kubeadm"), "{said}");
 
     let prepare = format!("node prepare --packages {file} --yes");

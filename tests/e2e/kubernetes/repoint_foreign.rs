@@ -12,14 +12,14 @@ fn an_empty_etcd_of_another_cluster_is_refused() {
     let mut foreign = masters.foreign_etcd("m2", "/var/lib/etcd");
 
     let target = format!("--servers={url}");
-    let repoint = ["apiserver", "repoint", "m1", "--yes", &target];
+    let repoint = ["etcd", "repoint", "m1", "--yes", &target];
     let refused = masters.run_expecting(3, &repoint);
     assert!(
         refused.stderr.contains("refused [foreign-etcd]"),
         "{}",
         refused.stderr
     );
-    let migrate = ["apiserver", "repoint", "m1", "--yes", &target, "--migrate"];
+    let migrate = ["etcd", "repoint", "m1", "--yes", &target, "--migrate"];
     let refused = masters.run_expecting(3, &migrate);
     assert!(
         refused.stderr.contains("refused [migration-differs]"),
@@ -27,7 +27,7 @@ fn an_empty_etcd_of_another_cluster_is_refused() {
         refused.stderr
     );
     let both = format!("--servers={}", masters.urls(&["m1", "m2"]));
-    let refused = masters.run_expecting(3, &["apiserver", "repoint", "m1", "--yes", &both]);
+    let refused = masters.run_expecting(3, &["etcd", "repoint", "m1", "--yes", &both]);
     assert!(
         refused.stderr.contains("refused [two-clusters]"),
         "{}",
@@ -40,7 +40,7 @@ fn an_empty_etcd_of_another_cluster_is_refused() {
     foreign.kill().unwrap();
     // A wrong CA file does no harm: it is detected before anything is written.
     let wrong = "--etcd-cafile=/etc/kubernetes/pki/ca.crt";
-    let refused = masters.run_expecting(3, &["apiserver", "repoint", "m1", "--yes", wrong]);
+    let refused = masters.run_expecting(3, &["etcd", "repoint", "m1", "--yes", wrong]);
     assert!(
         refused.stderr.contains("refused [etcd-server-unusable]"),
         "{}",

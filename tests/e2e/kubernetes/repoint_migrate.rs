@@ -31,7 +31,7 @@ fn an_apiserver_follows_its_data_to_another_cluster() {
     m1.run(&kept).unwrap();
     let (old, target) = (masters.manifest("m1"), masters.urls(&["m2"]));
     let servers = format!("--servers={target}");
-    let migrate = ["apiserver", "repoint", "--yes", "--migrate", &servers];
+    let migrate = ["etcd", "repoint", "--yes", "--migrate", &servers];
     let refusal = || masters.run_expecting(3, &migrate).stderr;
 
     // A change that the copy does not have would be lost.
@@ -63,7 +63,7 @@ fn an_apiserver_follows_its_data_to_another_cluster() {
         number += 1;
         current = None;
         let copied = Copied(copy(&masters, number));
-        let plain = masters.run_expecting(3, &["apiserver", "repoint", "--yes", &servers]);
+        let plain = masters.run_expecting(3, &["etcd", "repoint", "--yes", &servers]);
         ensure!(plain.stderr.contains("[foreign-etcd]"), "{}", plain.stderr);
         masters.run_quietly(&migrate)?;
         current = Some(copied);

@@ -79,7 +79,7 @@ fn without_a_kubeconfig_an_etcd_key_verifies_it_and_overrides_stay() {
     std::fs::remove_file(m1.path("/etc/kubernetes/admin.conf")).unwrap();
 
     let servers = masters.urls(&["m1"]);
-    let repoint = ["apiserver", "repoint", "--yes", "--servers", &servers];
+    let repoint = ["etcd", "repoint", "--yes", "--servers", &servers];
     events.kill().unwrap();
     let refused = masters.run_expecting(3, &repoint);
     assert!(
@@ -90,7 +90,7 @@ fn without_a_kubeconfig_an_etcd_key_verifies_it_and_overrides_stay() {
     let _events = events_etcd(&masters, "/var/lib/etcd/events");
 
     wait::until("the etcd of events to be back", READY, || {
-        masters.run_quietly(&["apiserver", "repoint", "--dry-run", "--servers", &servers])
+        masters.run_quietly(&["etcd", "repoint", "--dry-run", "--servers", &servers])
     })
     .unwrap();
     let done = masters.run_expecting(0, &repoint).stdout;

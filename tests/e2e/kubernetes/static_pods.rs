@@ -8,7 +8,7 @@ use etcdha_testbed::wait;
 
 use super::masters::{Masters, READY};
 
-const REPOINT: [&str; 3] = ["apiserver", "repoint", "--yes"];
+const REPOINT: [&str; 3] = ["etcd", "repoint", "--yes"];
 
 #[test]
 fn the_pods_of_a_stock_master_are_replaced_or_explained() {
@@ -65,7 +65,7 @@ fn a_restore_after_a_power_cut_restarts_the_kubelet(masters: &Masters) {
     };
     wait::until_true("etcd to crash", READY, has_crashed).unwrap();
 
-    let restore = ["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
+    let restore = ["restore", "etcd.db", "--yes"];
     let output = masters.run_expecting(0, &restore).stderr;
     let warning = output
         .lines()

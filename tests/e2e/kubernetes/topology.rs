@@ -130,13 +130,13 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     let clients = ApiClients::start(Api::new(masters.host("m1"), &[masters.host("m1")])).unwrap();
     clients.wait_for(5, READY).await.unwrap();
 
-    let early = masters.run_expecting(3, &["apiserver", "repoint", "--yes"]);
+    let early = masters.run_expecting(3, &["etcd", "repoint", "--yes"]);
     assert!(
         early.stderr.contains("etcdha etcd move"),
         "{}",
         early.stderr
     );
-    let dry = masters.run_expecting(0, &["topology", "move", "--dry-run"]);
+    let dry = masters.run_expecting(0, &["etcd", "move", "--dry-run"]);
     for part in [
         "promote e3",
         "write kube-apiserver.yaml (etcd:",
@@ -148,7 +148,7 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     unmanaged_units_are_left_to_the_operator(&masters);
     assert_eq!(masters.manifest("m1"), stacked);
 
-    masters.run_expecting(0, &["topology", "move", "--yes"]);
+    masters.run_expecting(0, &["etcd", "move", "--yes"]);
     runs_with(&masters, &external);
     for name in HOSTS {
         let host = masters.host(name);
@@ -160,9 +160,9 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     assert_eq!(only_servers(&masters.manifest("m1"), &external), stacked);
     assert_eq!(masters.status()["unusedMembers"], serde_json::json!(["m1"]));
 
-    masters.run_expecting(0, &["apiserver", "rollback", "--yes"]);
+    masters.run_expecting(0, &["etcd", "repoint", "--servers", "previous", "--yes"]);
     assert_eq!(masters.manifest("m1"), stacked);
-    masters.run_expecting(0, &["topology", "move", "--yes"]);
+    masters.run_expecting(0, &["etcd", "move", "--yes"]);
     runs_with(&masters, &external);
     clients.wait_for(5, READY).await.unwrap();
 
@@ -178,7 +178,7 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     kubeadm_config_follows_the_members(&masters);
 
     declare(&masters, "stacked", "", "topology: external");
-    masters.run_expecting(0, &["topology", "move", "--yes"]);
+    masters.run_expecting(0, &["etcd", "move", "--yes"]);
     runs_with(&masters, &masters.urls(&["m1"]));
     for name in HOSTS {
         remove_by_hand(&masters, name, "m1");

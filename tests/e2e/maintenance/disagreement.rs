@@ -102,7 +102,7 @@ fn a_member_is_rebuilt_for_damaged_files_and_never_for_a_denial() {
     for (code, command) in [
         (1, "status"),
         (3, "snapshot save backups/"),
-        (3, "cluster recover rescued.db --yes"),
+        (3, "recover rescued.db --yes"),
     ] {
         let answer = etcdha(hosts, code, command);
         assert!(

@@ -32,7 +32,7 @@ fn no_command_restarts_a_member_with_force_new_cluster() {
     };
     let release = install(hosts, &Binaries::find().new_etcd().unwrap());
     assert_refused("member restart");
-    assert_refused(&format!("upgrade {release}"));
+    assert_refused(&format!("etcd upgrade {release}"));
     assert_refused("certs renew-ca --validity 30y");
     assert_refused("certs rotate-ca");
 

@@ -7,6 +7,7 @@ use std::process::Command;
 use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig, etcd_version, run, verify};
 
 use super::{declare, discovered, with_kills};
+use crate::guide::Guide;
 use crate::kubernetes::masters::Masters;
 use crate::support::json;
 use crate::takeover::fixture::{NAMES, assert_has, etcdha, shell};
@@ -23,7 +24,7 @@ pub(super) fn install(hosts: &Masters, program: &Path) -> String {
             .arg(hosts.host(name).path(&path)))
         .unwrap();
     }
-    format!("--to {version} --binary {path}")
+    format!("--to {version} --etcd-binary {path}")
 }
 
 pub(super) fn assert_runs(hosts: &Masters, flags: &str) {
@@ -56,7 +57,7 @@ async fn upgrade_from_3_4(later: &[PathBuf]) {
     let (cluster, binaries) = (discovered(Layout::Debian), Binaries::find());
     let hosts = &cluster.hosts;
     let old = format!(
-        "--to {} --binary /usr/bin/etcd",
+        "--to {} --etcd-binary /usr/bin/etcd",
         EtcdRelease::V3_4.version()
     );
     let first = install(hosts, &binaries.debian_etcd(EtcdRelease::V3_5).unwrap());
@@ -75,9 +76,12 @@ async fn upgrade_from_3_4(later: &[PathBuf]) {
     })
     .await
     .unwrap();
-    assert_has(&etcdha(hosts, 3, "upgrade --to 3.6.5 --yes"), "can't skip");
     assert_has(
-        &etcdha(hosts, 3, "upgrade --to 3.5.9 --yes"),
+        &etcdha(hosts, 3, "etcd upgrade --to 3.6.5 --yes"),
+        "can't skip",
+    );
+    assert_has(
+        &etcdha(hosts, 3, "etcd upgrade --to 3.5.9 --yes"),
         "[release-differs]",
     );
 
@@ -88,21 +92,26 @@ async fn upgrade_from_3_4(later: &[PathBuf]) {
     let stopped = etcdha(
         hosts,
         4,
-        &format!("upgrade {first} --wait 20s --snapshot-dir before {encrypt} --yes"),
+        &format!("etcd upgrade {first} --wait 20s --snapshot before {encrypt} --yes"),
     );
     assert_has(&stopped, "restart of e1 is the point of no return");
     assert_has(&etcdha(hosts, 0, "snapshot list before"), ".db.age");
-    etcdha(hosts, 0, &format!("downgrade {old} --yes"));
+    etcdha(hosts, 0, &format!("etcd downgrade {old} --yes"));
     assert_runs(hosts, &old);
     shell(hosts.host("e1"), "chmod 755 /opt/etcd-*");
 
-    with_kills(hosts, &format!("upgrade {first}"));
+    with_kills(hosts, &format!("etcd upgrade {first}"));
     assert_runs(hosts, &first);
     assert_has(
-        &etcdha(hosts, 3, &format!("downgrade {old} --yes")),
+        &etcdha(hosts, 3, &format!("etcd downgrade {old} --yes")),
         "no call to lower",
     );
-    etcdha(hosts, 0, &format!("upgrade {second} --yes"));
+    let upgrade = Guide::read("start/existing-etcd.md").confirmed("etcd upgrade");
+    etcdha(
+        hosts,
+        0,
+        &upgrade.replace("3.5.30", second.split(' ').nth(1).unwrap()),
+    );
     assert_runs(hosts, &second);
     if !later.is_empty() {
         later_releases(hosts, second, later);
@@ -117,15 +126,15 @@ fn later_releases(hosts: &Masters, present: String, later: &[PathBuf]) {
     all.extend(later.iter().map(|program| install(hosts, program)));
     declare(hosts, "snapshotCount: 3000");
     v2_data_is_refused(hosts, &all[1]);
-    let back = all.iter().rev().skip(1).map(|it| ("downgrade", it));
-    for (command, flags) in all[1..].iter().map(|it| ("upgrade", it)).chain(back) {
+    let back = all.iter().rev().skip(1).map(|it| ("etcd downgrade", it));
+    for (command, flags) in all[1..].iter().map(|it| ("etcd upgrade", it)).chain(back) {
         with_kills(hosts, &format!("{command} {flags}"));
         assert_runs(hosts, flags);
     }
 }
 
 fn v2_data_is_refused(hosts: &Masters, flags: &str) {
-    let (e1, upgrade) = (hosts.host("e1"), format!("upgrade {flags} --yes"));
+    let (e1, upgrade) = (hosts.host("e1"), format!("etcd upgrade {flags} --yes"));
     let with_v2 = |method: &str| {
         shell(e1, "echo ETCD_ENABLE_V2=true >>/etc/default/etcd");
         etcdha(hosts, 0, "member restart --settings --yes");

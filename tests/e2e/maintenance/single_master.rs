@@ -28,7 +28,7 @@ fn fill(masters: &Masters) {
 fn it_recovers_from_nospace_and_gets_new_certificates_and_a_new_release() {
     let masters = &Masters::initialized(&["m1"]);
     let with_pause = |line: &str| etcdha(masters, 0, &format!("{line} --allow-quorum-risk --yes"));
-    etcdha(masters, 0, "kubeadm discover m1");
+    etcdha(masters, 0, "discover m1");
     declare(masters, "quotaBackendBytes: 16Mi");
     assert_has(
         &etcdha(masters, 3, "member restart --settings --yes"),
@@ -40,7 +40,7 @@ fn it_recovers_from_nospace_and_gets_new_certificates_and_a_new_release() {
         &etcdha(masters, 5, "doctor"),
         "fix: etcdha etcd defrag --nospace",
     );
-    etcdha(masters, 0, "defrag --nospace --yes");
+    etcdha(masters, 0, "etcd defrag --nospace --yes");
     assert_writable(masters, "defragmented");
 
     // To etcdha, every process is then years old.
@@ -65,7 +65,7 @@ fn it_recovers_from_nospace_and_gets_new_certificates_and_a_new_release() {
     let newest = etcd_version(&Binaries::find().new_etcd().unwrap()).unwrap();
     with_pause("certs renew-ca --validity 20y");
     with_pause("certs rotate-ca");
-    with_pause(&format!("upgrade --to {newest}"));
+    with_pause(&format!("etcd upgrade --to {newest}"));
     assert_writable(masters, "upgraded");
     etcdha(masters, 0, "certs check");
 }
@@ -74,7 +74,7 @@ fn it_recovers_from_nospace_and_gets_new_certificates_and_a_new_release() {
 fn an_image_that_is_older_than_the_data_is_replaced_and_one_that_exits_is_rolled_back() {
     let masters = &Masters::initialized(&["m1"]);
     let m1 = masters.host("m1");
-    etcdha(masters, 0, "kubeadm discover m1");
+    etcdha(masters, 0, "discover m1");
     let image = Kubernetes::find().image("etcd-3.4").unwrap();
     fs::copy(image, m1.path("/root/image.tar")).unwrap();
     // Under the second name, it is a release that exits for a reason which no check has foreseen.
@@ -87,7 +87,7 @@ fn an_image_that_is_older_than_the_data_is_replaced_and_one_that_exits_is_rolled
     let failed = etcdha(
         masters,
         1,
-        "upgrade --to 3.5.99 --wait 1h --allow-quorum-risk --yes",
+        "etcd upgrade --to 3.5.99 --wait 1h --allow-quorum-risk --yes",
     );
     for part in [
         "the new etcd of m1 has exited",
@@ -111,6 +111,10 @@ fn an_image_that_is_older_than_the_data_is_replaced_and_one_that_exits_is_rolled
             .map(str::to_owned)
             .ok_or_else(|| anyhow::anyhow!("{status}"))
     });
-    etcdha(masters, 0, &format!("upgrade {} --yes", advice.unwrap()));
+    etcdha(
+        masters,
+        0,
+        &format!("etcd upgrade {} --yes", advice.unwrap()),
+    );
     assert_writable(masters, "repaired");
 }

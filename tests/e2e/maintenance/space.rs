@@ -1,10 +1,11 @@
-//! `compact`, `defrag` and `alarm` on databases that really fill up.
+//! `etcd compact`, `etcd defrag` and alarms on databases that really fill up.
 
 use std::ops::Range;
 
 use etcdha_testbed::etcd::connect;
 
 use super::{declare, discovered, with_kills};
+use crate::guide::Guide;
 use crate::kubernetes::masters::Masters;
 use crate::support::{TIMEOUT, json};
 use crate::takeover::fixture::{NAMES, assert_has, edit, etcdha, shell};
@@ -43,15 +44,21 @@ async fn a_database_shrinks_and_a_full_one_writes_again() {
     };
     assert_has(&etcdha(hosts, 0, "defrag"), "Nothing to do");
     assert!(fill(hosts, 0..24, 1).await);
-    assert_has(&etcdha(hosts, 3, "compact 1000 --yes"), "[revision-ahead]");
-    assert_has(&etcdha(hosts, 0, "compact"), "Nothing to do");
-    etcdha(hosts, 0, "compact --keep-revisions 0 --yes");
     assert_has(
-        &etcdha(hosts, 0, "compact --keep-revisions 0"),
+        &etcdha(hosts, 3, "etcd compact 1000 --yes"),
+        "[revision-ahead]",
+    );
+    assert_has(&etcdha(hosts, 0, "compact"), "Nothing to do");
+    etcdha(hosts, 0, "etcd compact --keep-revisions 0 --yes");
+    assert_has(
+        &etcdha(hosts, 0, "etcd compact --keep-revisions 0"),
         "Nothing to do",
     );
     assert!(sizes().iter().all(|it| *it > 20));
-    with_kills(hosts, "defrag");
+    with_kills(
+        hosts,
+        &Guide::read("start/existing-etcd.md").command("etcd defrag"),
+    );
     assert!(sizes().iter().all(|it| *it < 8), "{:?}", sizes());
 
     declare(hosts, "quotaBackendBytes: 16Mi");
@@ -63,8 +70,9 @@ async fn a_database_shrinks_and_a_full_one_writes_again() {
             .stdout,
     );
     assert_eq!(listed["alarms"][0]["fix"], "etcdha etcd defrag --nospace");
-    assert_has(&etcdha(hosts, 3, "defrag --yes"), "[alarm-raised]");
-    with_kills(hosts, "defrag --nospace");
+    assert_has(&etcdha(hosts, 3, "etcd defrag --yes"), "[alarm-raised]");
+    let page = Guide::read("emergency/full.md");
+    with_kills(hosts, &page.command("etcd defrag"));
     cluster.etcdctl("e3", "put word second");
     etcdha(hosts, 0, "alarm list");
 
@@ -75,13 +83,23 @@ async fn a_database_shrinks_and_a_full_one_writes_again() {
     assert!(!fill(hosts, 0..1, 1).await);
     shell(hosts.host("e3"), "systemctl stop etcd");
     assert_has(
-        &etcdha(hosts, 4, "defrag --nospace --yes"),
+        &etcdha(hosts, 4, "etcd defrag --nospace --yes"),
         "member restart --settings",
     );
     edit(hosts, "etcdha.yaml", "2Mi", "64Mi");
-    etcdha(hosts, 0, "member restart --settings --yes");
-    etcdha(hosts, 0, "defrag --nospace --yes");
+    etcdha(hosts, 0, &page.confirmed("member restart"));
+    etcdha(hosts, 0, &page.confirmed("etcd defrag"));
     assert!(fill(hosts, 0..1, 1).await);
+
+    edit(hosts, "etcdha.yaml", "  quotaBackendBytes: 64Mi\n", "");
+    assert_has(
+        &etcdha(hosts, 0, "member restart --settings --yes"),
+        "Removes --quota-backend-bytes",
+    );
+    assert_has(
+        &etcdha(hosts, 0, "member restart --settings"),
+        "Nothing to do",
+    );
     cluster.assert_word("second");
 }
 
@@ -91,7 +109,8 @@ fn members_of_an_idle_cluster_restart_after_a_full_compaction() {
     let cluster = discovered(Layout::Etcdadm);
     let hosts = &cluster.hosts;
     cluster.etcdctl("e1", "put word second");
-    etcdha(hosts, 0, "compact --keep-revisions 0 --yes");
-    etcdha(hosts, 0, "member restart --yes");
+    etcdha(hosts, 0, "etcd compact --keep-revisions 0 --yes");
+    let page = Guide::read("start/existing-etcd.md");
+    etcdha(hosts, 0, &page.confirmed("member restart"));
     cluster.assert_word("second");
 }

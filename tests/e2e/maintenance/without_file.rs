@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::BINARY;
+use crate::support::binary;
 use crate::takeover::fixture::{Installed, NAMES, assert_has, shell};
 use crate::takeover::layouts::Layout;
 
@@ -10,12 +10,12 @@ use crate::takeover::layouts::Layout;
 fn one_of_three_members_needs_a_cluster_file_for_changes_but_not_for_checks() {
     let cluster = Installed::new(Layout::Etcdadm, 3);
     let e1 = cluster.hosts.host("e1");
-    fs::copy(BINARY, e1.path("/usr/local/bin/etcdha")).unwrap();
+    fs::copy(binary(), e1.path("/usr/local/bin/etcdha")).unwrap();
     let run = |command: &str| {
         let line = format!("cd /root; etcdha {command} 2>&1; echo exit $?");
         e1.check(&["sh", "-c", &line]).unwrap().stdout
     };
-    for command in ["defrag --always --yes", "certs renew --all --yes"] {
+    for command in ["etcd defrag --force --yes", "certs renew --all --yes"] {
         let said = run(command);
         assert_has(&said, "this host is one of 3 members");
         assert_has(&said, "exit 2");
@@ -27,6 +27,9 @@ fn one_of_three_members_needs_a_cluster_file_for_changes_but_not_for_checks() {
     ));
     assert_has(&by_endpoints, "defragment 3 members");
     assert_has(&by_endpoints, "exit 0");
+    let status = run("status");
+    assert_has(&status, "tolerates 1 failure");
+    assert_has(&status, "exit 0");
     assert_has(&run("certs check"), "Not checked: e2, e3");
     assert_has(&run("doctor"), "not checked on e2, e3");
 
@@ -48,7 +51,7 @@ fn one_of_three_members_needs_a_cluster_file_for_changes_but_not_for_checks() {
 fn the_only_member_undoes_a_renewal_without_a_cluster_file() {
     let cluster = Installed::new(Layout::Etcdadm, 1);
     let e1 = cluster.hosts.host("e1");
-    fs::copy(BINARY, e1.path("/usr/local/bin/etcdha")).unwrap();
+    fs::copy(binary(), e1.path("/usr/local/bin/etcdha")).unwrap();
     let certificate = || fs::read(e1.path("/etc/etcd/pki/server.crt")).unwrap();
     let before = certificate();
     shell(e1, "cd /root; etcdha certs renew --yes");
@@ -61,7 +64,7 @@ fn the_only_member_undoes_a_renewal_without_a_cluster_file() {
 fn the_pause_of_the_only_member_is_part_of_the_question() {
     let cluster = Installed::new(Layout::Etcdadm, 1);
     let e1 = cluster.hosts.host("e1");
-    fs::copy(BINARY, e1.path("/usr/local/bin/etcdha")).unwrap();
+    fs::copy(binary(), e1.path("/usr/local/bin/etcdha")).unwrap();
     let run = |line: &str| {
         let line = format!("cd /root; {line} 2>&1 || echo exit $?");
         e1.check(&["sh", "-c", &line]).unwrap().stdout

@@ -19,7 +19,7 @@ fn stop_after_first_turn(hosts: &Masters, line: &str) {
     let mut run = hosts.start(&Vec::from_iter(line.split(' ')));
     run.wait_for(false, &["restart", "e2"]);
     run.while_suspended(|| {
-        let second = etcdha(hosts, 3, "defrag --always --yes --state-dir second");
+        let second = etcdha(hosts, 3, "etcd defrag --force --yes --state-dir second");
         assert_has(&second, "[locked]");
     });
     run.kill();
@@ -103,7 +103,7 @@ fn an_upgrade_finishes_after_a_member_has_lost_its_data() {
     let cluster = discovered(Layout::Debian);
     let hosts = &cluster.hosts;
     let flags = install(hosts, &Binaries::find().new_etcd().unwrap());
-    let upgrade = format!("upgrade {flags} --yes");
+    let upgrade = format!("etcd upgrade {flags} --yes");
     stop_after_first_turn(hosts, &upgrade);
     cluster.assert_word("first");
     cluster.lose_data("e3");
@@ -141,7 +141,7 @@ fn a_member_without_its_data_is_replaced_and_not_restarted() {
         for command in [
             "member restart",
             "member restart --settings",
-            "defrag --always",
+            "etcd defrag --force",
             "certs renew-ca --validity 30y",
             "certs rotate-ca",
         ] {

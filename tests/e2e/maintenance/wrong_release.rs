@@ -92,11 +92,11 @@ fn members_with_a_program_that_is_older_than_their_data_come_back() {
         );
     }
     assert_has(
-        &etcdha(hosts, 3, "upgrade --to 3.6.5 --yes"),
+        &etcdha(hosts, 3, "etcd upgrade --to 3.6.5 --yes"),
         "the data needs 3.5",
     );
     assert_has(
-        &etcdha(hosts, 0, &format!("upgrade {flags} --yes")),
+        &etcdha(hosts, 0, &format!("etcd upgrade {flags} --yes")),
         "start e1, e2, e3",
     );
     assert_runs(hosts, &flags);
@@ -115,7 +115,7 @@ fn a_new_release_that_exits_is_quoted_at_once_and_its_files_are_kept() {
         shell(hosts.host(name), script);
     }
     // With this limit, the test would time out if etcdha waited.
-    let failed = etcdha(hosts, 1, &format!("upgrade {flags} --wait 1h --yes"));
+    let failed = etcdha(hosts, 1, &format!("etcd upgrade {flags} --wait 1h --yes"));
     assert_has(&failed, "has exited");
     assert_has(&failed, "logged: ExecStart=/opt/etcd-");
     let copy = failed
@@ -140,7 +140,7 @@ fn a_repair_spares_a_member_that_was_started_meanwhile_and_finishes_after_a_kill
         replace_program(hosts.host(name), &old);
         restart_in_vain(hosts.host(name));
     }
-    let upgrade = format!("upgrade {flags} --yes");
+    let upgrade = format!("etcd upgrade {flags} --yes");
     let arguments = Vec::from_iter(upgrade.split(' '));
 
     let mut run = hosts.start(&arguments);

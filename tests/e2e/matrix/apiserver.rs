@@ -97,7 +97,7 @@ pub(super) async fn run(fixture: &mut Fixture) {
     }
     declare(cluster, "etcdha.yaml", "");
     fixture.run_with_faults(
-        &format!("cluster recover rescued.db {} --timeout=2s", etcd_flag()),
+        &format!("recover rescued.db {} --timeout=2s", etcd_flag()),
         "m1",
         &STEPS,
     );

@@ -145,7 +145,7 @@ async fn members_leave_and_a_lost_cluster_is_recovered_whatever_fails() {
     fixture.has_quorum = false;
     lose_disk(cluster.host(left[1]));
     cluster.host(left[2]).kill_all();
-    let recover = format!("cluster recover rescued.db {} --timeout=2s", etcd_flag());
+    let recover = format!("recover rescued.db {} --timeout=2s", etcd_flag());
     let refused = cluster.run_expecting(3, &recover.split(' ').collect::<Vec<_>>());
     assert!(
         refused.stderr.contains("[host-not-given-up]"),

@@ -41,7 +41,7 @@ fn cluster_file(bed: &Bed) -> String {
     text
 }
 
-/// Sets up the first member manually, with `manifest systemd`.
+/// Sets up the first member manually, with `render systemd`.
 pub(crate) async fn single() -> (Cluster, Daemon) {
     let bed = hosts();
     let e1 = bed.host("e1");
@@ -49,8 +49,8 @@ pub(crate) async fn single() -> (Cluster, Daemon) {
     let tls = pki.client();
     let cluster = Cluster::from_bed(bed, tls);
     cluster.write_file(&cluster_file(&cluster.bed));
-    let args = ["manifest", "systemd", "e1", "--initial-members", "e1"];
-    cluster.run_expecting(0, &[&args[..], &["--out-dir", "units"]].concat());
+    let args = ["render", "systemd", "e1", "--initial-members", "e1"];
+    cluster.run_expecting(0, &[&args[..], &["--out", "units"]].concat());
     let e1 = cluster.host("e1");
     for (name, path) in [("etcd.service", UNIT), ("etcd.env", "/etc/etcd/etcd.env")] {
         fs::copy(cluster.dir.join("units").join(name), e1.path(path)).unwrap();

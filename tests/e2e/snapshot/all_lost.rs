@@ -106,7 +106,7 @@ impl Fixture {
     }
 
     pub(super) fn restore<'a>(&self, more: &[&'a str]) -> Vec<&'a str> {
-        let mut args = vec!["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
+        let mut args = vec!["restore", "etcd.db", "--yes"];
         args.extend(more);
         args
     }

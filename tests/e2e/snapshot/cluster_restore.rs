@@ -16,7 +16,7 @@ use crate::support::{TIMEOUT, json};
 async fn all_data_is_lost_and_comes_back() {
     let fixture = Fixture::new(EtcdRelease::V3_5).await;
     fixture.lose_all_data();
-    let dry = ["snapshot", "restore", "--cluster", "etcd.db", "--dry-run"];
+    let dry = ["restore", "etcd.db", "--dry-run"];
     let dry = fixture.cluster.run_expecting(0, &dry);
     assert!(dry.stdout.contains("clients list again"), "{}", dry.stdout);
     for name in NAMES {
@@ -245,15 +245,7 @@ async fn a_killed_run_can_be_undone_before_verification_and_not_after() {
 
 /// The name of every step of the plan, as printed on stderr.
 fn steps(fixture: &Fixture) -> BTreeSet<String> {
-    let dry = [
-        "snapshot",
-        "restore",
-        "--cluster",
-        "etcd.db",
-        "--dry-run",
-        "-o",
-        "json",
-    ];
+    let dry = ["restore", "etcd.db", "--dry-run", "-o", "json"];
     let plan = json(&fixture.cluster.run_expecting(0, &dry).stdout);
     let steps = plan["steps"].as_array().unwrap().iter();
     steps

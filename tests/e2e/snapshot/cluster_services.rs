@@ -23,9 +23,7 @@ async fn a_person_stops_and_starts_the_service_of_a_member() {
         .unwrap();
 
     let args = [
-        "snapshot",
         "restore",
-        "--cluster",
         "etcd.db",
         "--yes",
         "--without",

@@ -5,11 +5,11 @@ use std::fs;
 use etcdha_testbed::{Bed, BedConfig, Binaries, EtcdRelease, Host, HostConfig, Operator};
 
 use crate::operator::expect_code;
-use crate::support::{BINARY, PROGRAM};
+use crate::support::{PROGRAM, binary};
 
 const UNIT: &str = "/etc/systemd/system/etcd.service";
 const CERTIFICATE: &str = "/etc/kubernetes/pki/etcd/peer.crt";
-const RESTORE: &str = "snapshot restore --cluster etcd.db --yes";
+const RESTORE: &str = "restore etcd.db --yes";
 
 /// Runs etcdha, and returns its stderr.
 fn etcdha(operator: &Operator, code: i32, line: &str) -> String {
@@ -32,8 +32,8 @@ fn bootstrap(operator: &Operator, host: &Host) {
     let program = Binaries::find().etcd(release).unwrap();
     host.install(&program).unwrap();
     declare(operator, host, &format!("version: {}", release.version()));
-    etcdha(operator, 0, "certs gen e1 --hosts --yes");
-    let render = "manifest systemd e1 --initial-members=e1 --out-dir=e1";
+    etcdha(operator, 0, "certs gen e1 --on hosts --yes");
+    let render = "render systemd e1 --initial-members=e1 --out=e1";
     etcdha(operator, 0, render);
     for (name, path) in [("etcd.service", UNIT), ("etcd.env", "/etc/etcd/etcd.env")] {
         let text = fs::read_to_string(operator.path("e1").join(name)).unwrap();
@@ -46,7 +46,7 @@ fn bootstrap(operator: &Operator, host: &Host) {
 fn a_restore_follows_the_unit_and_its_rollback_starts_only_what_ran() {
     let hosts = ["laptop", "e1"].map(HostConfig::workstation).into_iter();
     let bed = Bed::new(hosts.fold(BedConfig::new(PROGRAM), BedConfig::host)).unwrap();
-    let operator = Operator::new(&bed, "laptop", BINARY.as_ref()).unwrap();
+    let operator = Operator::new(&bed, "laptop", binary().as_ref()).unwrap();
     let e1 = bed.host("e1");
     let state = || e1.run(&["systemctl", "is-active", "etcd"]).unwrap().stdout;
     bootstrap(&operator, e1);

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::fixture::Fixture;
 use super::restore::source;
-use crate::support::{BINARY, PROGRAM, TIMEOUT};
+use crate::support::{PROGRAM, TIMEOUT, binary};
 
 /// A snapshot to drill, and the directories for the drill.
 struct Drill {
@@ -43,11 +43,11 @@ impl Drill {
     }
 
     fn command(&self, release: EtcdRelease, more: &[&str]) -> Command {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command
             .args(["snapshot", "drill", "-o", "json"])
             .arg(&self.snapshot)
-            .arg("--etcd")
+            .arg("--etcd-binary")
             .arg(Binaries::find().etcd(release).unwrap())
             .arg("--scratch")
             .arg(&self.scratch)

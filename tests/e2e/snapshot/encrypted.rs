@@ -55,14 +55,7 @@ async fn the_encryption_keys_that_a_snapshot_needs_are_named_and_checked() {
         .replace("    - kube-apiserver\n", &flag);
     fs::write(host.manifest_path("kube-apiserver.yaml"), manifest).unwrap();
     fs::copy(&cluster.tls.ca, host.path("/etc/kubernetes/pki/ca.crt")).unwrap();
-    let restore = [
-        "snapshot",
-        "restore",
-        "--cluster",
-        "etcd.db",
-        "--dry-run",
-        "--timeout=1s",
-    ];
+    let restore = ["restore", "etcd.db", "--dry-run", "--timeout=1s"];
     fs::write(host.path(CONFIG), config("key2")).unwrap();
     let refused = cluster.run_expecting(3, &restore).stderr;
     assert!(refused.contains("[encryption-key-missing]"), "{refused}");

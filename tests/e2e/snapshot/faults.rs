@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use super::save::remount;
 use crate::cluster::Cluster;
-use crate::support::{BINARY, PROGRAM, TIMEOUT};
+use crate::support::{PROGRAM, TIMEOUT, binary};
 
 /// Writes a snapshot of some 48 MB, so that a restore can be interrupted halfway.
 fn large_snapshot(path: &Path) {
@@ -80,7 +80,7 @@ impl Disk {
     }
 
     fn start(&self, args: &[&str]) -> Child {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command
             .args(["snapshot", "restore", "s.db", "--yes"])
             .args(args)

@@ -9,7 +9,7 @@ use etcdha_testbed::{
     Bed, BedConfig, Binaries, Daemon, EtcdRelease, Host, KubeadmPki, Output, capture, run,
 };
 
-use crate::support::{BINARY, PROGRAM, TIMEOUT};
+use crate::support::{PROGRAM, TIMEOUT, binary};
 
 /// Hosts, certificates that all of them share, and the operator's directory.
 pub(super) struct Fixture {
@@ -120,7 +120,7 @@ impl Fixture {
 
     /// Runs `etcdha snapshot restore`.
     pub(super) fn restore(&self, snapshot: &Path, args: &[&str]) -> Output {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         command
             .args(["snapshot", "restore", "--yes"])
             .arg(snapshot)

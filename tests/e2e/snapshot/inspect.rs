@@ -13,7 +13,7 @@ use etcdha_testbed::etcd::connect;
 use etcdha_testbed::{Bed, Binaries, EtcdRelease, capture};
 
 use super::fixture::Fixture;
-use crate::support::{BINARY, Member, TIMEOUT, bed, json, seed};
+use crate::support::{Member, TIMEOUT, bed, binary, json, seed};
 
 const ROUNDS: u64 = 6;
 const OPERATIONS: u64 = 60;
@@ -359,7 +359,7 @@ impl SavedSnapshot {
     }
 
     fn etcdha(&self, arguments: &[&str]) -> serde_json::Value {
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(binary());
         let (name, flags) = arguments.split_first().unwrap();
         command
             .args(["snapshot", name])

@@ -10,7 +10,7 @@ use crate::member_add::run::Run;
 use crate::operator::expect_code;
 use crate::support::{TIMEOUT, bed};
 
-const RESTORE: [&str; 5] = ["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
+const RESTORE: [&str; 3] = ["restore", "etcd.db", "--yes"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_rejects_etcdha_is_not_taken_for_dead() {
@@ -64,7 +64,7 @@ fn a_foreign_certificate_is_named(cluster: &Cluster) {
     let commands: [(&[&str], i32); 3] = [
         (&["status"], 1),
         (&RESTORE, 3),
-        (&["cluster", "recover", "rescued.db", "--yes"], 3),
+        (&["recover", "rescued.db", "--yes"], 3),
     ];
     for (command, code) in commands {
         let arguments = [command, &[&cert, &key]].concat();

@@ -1,4 +1,4 @@
-//! What can happen to a cluster while `snapshot restore --cluster` runs, and how it is rolled back.
+//! What can happen to a cluster while `restore` runs, and how it is rolled back.
 
 use std::fs;
 
@@ -17,7 +17,7 @@ const REPLACE: [&str; 2] = ["--replace-running", "--ssh-timeout=3s"];
 async fn a_rollback_loses_no_write_and_brings_the_majority_back() {
     let mut fixture = Fixture::new(EtcdRelease::V3_5).await;
     let etcd = etcd_flag();
-    let recover = ["cluster", "recover", "rescued.db", &etcd, "--yes"];
+    let recover = ["recover", "rescued.db", &etcd, "--yes"];
     for args in [fixture.restore(&[]), recover.to_vec()] {
         a_quorum_returns_before_the_members_stop(&mut fixture, &args).await;
     }

@@ -170,7 +170,7 @@ fn drilled(fixture: &Fixture, location: &str, identity: &str, saved: &Value) {
             "--identity",
             identity,
         ];
-        let more = ["--etcd", etcd.to_str().unwrap()];
+        let more = ["--etcd-binary", etcd.to_str().unwrap()];
         let drill = json(&fixture.expect(0, &[&args[..], &more].concat()));
         assert_eq!(drill["proven"], true, "{drill}");
         assert_eq!(drill["snapshot"], location, "{drill}");
@@ -180,7 +180,7 @@ fn drilled(fixture: &Fixture, location: &str, identity: &str, saved: &Value) {
         "snapshot",
         "drill",
         PREFIX,
-        "--etcd",
+        "--etcd-binary",
         etcd.to_str().unwrap(),
     ];
     let refused = fixture.expect(1, &args);

@@ -41,8 +41,8 @@ async fn cluster() -> Masters {
         file += &format!("- {{name: {name}, address: {address}, ssh: {name}}}\n");
     }
     cluster.operator().write("etcdha.yaml", &file).unwrap();
-    etcdha(&cluster, 0, "certs gen e1 --hosts --yes");
-    let unit = "manifest systemd e1 --initial-members=e1 --out-dir=e1";
+    etcdha(&cluster, 0, "certs gen e1 --on hosts --yes");
+    let unit = "render systemd e1 --initial-members=e1 --out=e1";
     etcdha(&cluster, 0, unit);
     let first = cluster.host("e1");
     for (name, directory) in [("etcd.service", "systemd/system"), ("etcd.env", "etcd")] {

@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 use crate::cluster_recover::etcd_flag;
 use crate::support::{TIMEOUT, bed, json};
 
+/// This file types the former names of `restore` and `recover`, which must keep working.
 const RESTORE: [&str; 5] = ["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
 const NAMED: &str = "keys of the v2 API (/service)";
 

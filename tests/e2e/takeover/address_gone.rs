@@ -4,6 +4,7 @@ use etcdha_testbed::wait;
 
 use super::fixture::{Installed, NAMES, assert_has, edit, etcdha, renumber};
 use super::layouts::Layout;
+use crate::guide::Guide;
 use crate::kubernetes::masters::{Masters, READY};
 use crate::member_remove::run_with_kills;
 
@@ -15,6 +16,10 @@ fn renumber_and_declare(hosts: &Masters, name: &str) {
         &format!("address: {old}\n"),
         &format!("address: {new}\n"),
     );
+}
+
+fn documented_update() -> String {
+    Guide::read("emergency/address-changed.md").confirmed("member update")
 }
 
 /// Both kubelets work, and kube-proxy and joining nodes know the new address.
@@ -55,7 +60,7 @@ fn one_member_of_three_moves_although_etcdha_is_killed_and_then_two() {
 
     renumber_and_declare(hosts, "e1");
     renumber_and_declare(hosts, "e2");
-    etcdha(hosts, 0, "member update e1 --yes");
+    etcdha(hosts, 0, &documented_update().replace("m1", "e1"));
     etcdha(hosts, 0, "status");
     cluster.assert_word("first");
 }
@@ -86,7 +91,7 @@ fn kubeadm_with_three_masters_that_have_all_moved_is_back_after_one_command() {
     for name in names {
         renumber_and_declare(&masters, name);
     }
-    etcdha(&masters, 0, "member update m1 --yes");
+    etcdha(&masters, 0, &documented_update());
     assert_has(&etcdha(&masters, 0, "status"), "tolerates 1 failure");
     assert_kubernetes_is_back(&masters, &masters.host("m1").address().to_string());
 }

@@ -7,14 +7,16 @@ use etcdha_testbed::{capture, wait};
 
 use super::fixture::{Installed, assert_has, edit, etcdha, shell};
 use super::layouts::Layout;
+use crate::guide::{Guide, words};
 use crate::support::TIMEOUT;
 
 const CERTIFICATES: &str = "/etc/ssl/etcd/ssl";
 
 /// Waits until `status` names the cause, and the advice after it.
 fn diagnosed(cluster: &Installed, cause: &str, advice: &str) {
+    let status = Guide::read("emergency/member-does-not-start.md").command("status");
     wait::until(cause, TIMEOUT, || {
-        let output = capture(&mut cluster.hosts.etcdha(&["status"]))?;
+        let output = capture(&mut cluster.hosts.etcdha(&words(&status)))?;
         let text = Vec::from_iter((output.stdout + &output.stderr).split_whitespace()).join(" ");
         anyhow::ensure!(
             text.split_once(cause)
@@ -151,7 +153,7 @@ fn faults_of_certificates(cluster: &Installed) {
     follow(
         cluster,
         "member-e1.pem does not exist",
-        "certs gen e1 --hosts --replace",
+        "certs gen e1 --on hosts --force",
     );
 }
 
@@ -165,7 +167,7 @@ fn an_alarm_leaves_the_roles(cluster: &Installed) {
     shell(e1, &format!("cd {CERTIFICATES}; ! {put}"));
     diagnosed(cluster, " leader ", "etcdha etcd defrag --nospace");
     shell(e1, "sed -i /QUOTA/d /etc/etcd.env; systemctl restart etcd");
-    follow(cluster, "NOSPACE", "defrag --nospace");
+    follow(cluster, "NOSPACE", "etcd defrag --nospace");
 }
 
 fn a_member_at_localhost_is_corrected(cluster: &Installed) {

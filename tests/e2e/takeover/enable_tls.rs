@@ -4,6 +4,7 @@ use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig, verify};
 
 use super::fixture::{Installed, NAMES, assert_has, etcdha, shell};
 use super::layouts::Layout;
+use crate::guide::{Guide, words};
 use crate::member_remove::run_with_kills;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,13 +42,15 @@ async fn switch(cluster: &Installed) {
     let mut config = WriterConfig::new(plain.clone(), None);
     config.rate = 10;
     let writer = Writer::start(config).await.unwrap();
-    let killed_at = run_with_kills(|| hosts.etcdha(&["certs", "enable-tls", "--yes"]));
+    let page = Guide::read("start/existing-etcd.md");
+    let enable = page.confirmed("certs enable-tls");
+    let killed_at = run_with_kills(|| hosts.etcdha(&words(&enable)));
     assert!(killed_at.len() > 8, "{killed_at:?}");
     let acked = writer.stop().acked;
     assert!(!acked.is_empty());
     verify::acked(&plain, None, &acked).await.unwrap();
 
-    etcdha(hosts, 0, "certs enable-tls --close-plain --yes");
+    etcdha(hosts, 0, &page.confirmed("certs enable-tls --close-plain"));
     assert_has(
         &etcdha(hosts, 0, "certs enable-tls --close-plain"),
         "Nothing to do",

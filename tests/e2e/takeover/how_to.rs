@@ -48,11 +48,7 @@ fn kubeadm_with_the_names_of_cfssl_lives_through_all_commands() {
     assert_ne!(peer(), before);
     etcdha(&masters, 0, "certs check");
     etcdha(&masters, 0, "snapshot save etcd.db");
-    etcdha(
-        &masters,
-        0,
-        "snapshot restore --cluster etcd.db --replace-running --yes",
-    );
+    etcdha(&masters, 0, "restore etcd.db --replace-running --yes");
     m2.power_off().unwrap();
     fs::remove_dir_all(m2.path("/var/lib/etcd/member")).unwrap();
     m2.remove_manifest("etcd.yaml").unwrap();
@@ -68,7 +64,7 @@ fn kubeadm_with_the_names_of_cfssl_lives_through_all_commands() {
     etcdha(
         &masters,
         0,
-        "cluster recover rescued.db --without m2,m3 --ssh-timeout 5s --yes",
+        "recover rescued.db --without m2,m3 --ssh-timeout 5s --yes",
     );
     wait::until("the API", READY, || {
         masters.kubectl("m1").get_json(&["configmap", "kept"])

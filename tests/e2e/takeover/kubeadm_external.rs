@@ -79,14 +79,14 @@ fn kubeadm_pods_on_their_own_hosts_live_through_all_commands() {
 
     etcdha(&hosts, 0, "snapshot save etcd.db");
     etcdctl(&hosts, "e2", "put word second");
-    let restore = "snapshot restore --cluster etcd.db --replace-running --yes";
+    let restore = "restore etcd.db --replace-running --yes";
     etcdha(&hosts, 0, restore);
     assert_eq!(etcdctl(&hosts, "e3", "get word"), "word\nfirst\n");
 
     etcdctl(&hosts, "e3", "put word third");
     e1.power_off().unwrap();
     e2.power_off().unwrap();
-    let recover = "cluster recover rescued.db --without e1,e2 --ssh-timeout 5s --yes";
+    let recover = "recover rescued.db --without e1,e2 --ssh-timeout 5s --yes";
     etcdha(&hosts, 0, recover);
     assert_eq!(etcdctl(&hosts, "e3", "get word"), "word\nthird\n");
 }

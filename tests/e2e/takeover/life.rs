@@ -12,11 +12,11 @@ use crate::kubernetes::masters::Masters;
 use crate::member_remove::run_with_kills;
 use crate::support::json;
 
-/// Runs a command as docs/start/existing-etcd.md prints it.
+const PAGE: &str = "start/existing-etcd.md";
+
+/// Runs a command as the page prints it.
 fn documented(hosts: &Masters, command: &str) -> String {
-    let line = Guide::read("start/existing-etcd.md")
-        .commands(command)
-        .remove(0);
+    let line = Guide::read(PAGE).command(command);
     let asks = !["status", "certs check", "snapshot save"].contains(&command);
     etcdha(hosts, 0, &if asks { line + " --yes" } else { line })
 }
@@ -24,14 +24,11 @@ fn documented(hosts: &Masters, command: &str) -> String {
 fn live_through(layout: Layout) {
     let cluster = Installed::new(layout, 2);
     let hosts = &cluster.hosts;
-    let read = etcdha(
-        hosts,
-        0,
-        &format!(
-            "discover e1 --member e3={}",
-            layout.address(hosts.host("e3"))
-        ),
-    );
+    let discover = Guide::read(PAGE).command("discover");
+    let discover = discover
+        .replace("root@10.0.0.11", "e1")
+        .replace("10.0.0.13", &layout.address(hosts.host("e3")));
+    let read = etcdha(hosts, 0, &discover);
     assert_has(&read, "2 hosts: e1, e2");
     if layout == Layout::ConfigFile {
         let own = format!(
@@ -117,7 +114,7 @@ fn the_other_commands_work(cluster: &Installed) {
         );
     }
     for line in [
-        "config check",
+        "lint",
         "member list",
         "member move-leader e3 --yes",
         "member remove e3 --allow-quorum-risk --yes",
@@ -131,7 +128,7 @@ fn the_other_commands_work(cluster: &Installed) {
     etcdha(
         hosts,
         0,
-        &format!("snapshot drill backups/ --etcd {}", etcd.display()),
+        &format!("snapshot drill backups/ --etcd-binary {}", etcd.display()),
     );
 }
 

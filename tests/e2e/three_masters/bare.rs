@@ -9,6 +9,7 @@ use etcdha_testbed::{BedConfig, Output, capture, wait};
 use serde_json::Value;
 
 use super::apply::{Fault, interrupt_every_step, read};
+use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{ETCD, Masters, READY};
 use crate::kubernetes::packages;
 use crate::support::{PROGRAM, json};
@@ -164,7 +165,8 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
     );
     bad_input_changes_nothing(masters, outside);
 
-    let output = masters.run_expecting(0, &["apply", "--yes"]);
+    let page = Guide::read("start/bare-hosts.md");
+    let output = masters.run_expecting(0, &words(&page.confirmed("apply")));
     assert!(
         !format!("{output:?}").contains("has restarted"),
         "{output:?}"
@@ -200,7 +202,7 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
         "{tokens}"
     );
 
-    masters.run_expecting(0, &["kubeconfig", "--out", "prod.conf"]);
+    masters.run_expecting(0, &words(&page.command("kubeconfig")));
     the_address_moves(masters, outside);
     edit(masters, "etcdha.yaml", "haproxy", "nginx");
     edit(masters, "addon.yaml", "first", "second");

@@ -44,7 +44,7 @@ fn status_tells_when_any_one_master_may_die() {
 }
 
 fn discover(masters: &Masters) {
-    let output = masters.run_expecting(0, &["kubeadm", "discover", "m1", "m2", "m3"]);
+    let output = masters.run_expecting(0, &["discover", "m1", "m2", "m3"]);
     assert!(output.stdout.contains("3 members, 1 worker"), "{output:?}");
     assert!(output.stderr.contains("is the address of m1"), "{output:?}");
     // kubeadm has copied the CA's key to m2 and m3.
@@ -119,7 +119,7 @@ fn give_the_endpoint_by_hand(masters: &Masters) {
     let printed = masters.run_expecting(5, &["status"]).stdout;
     assert!(printed.contains("May any one master die?  no"), "{printed}");
 
-    etcdha("kubeadm update");
+    etcdha("config upload");
     let with_name = [
         "endpoint-unresolved",
         "kubeconfig",
@@ -128,7 +128,7 @@ fn give_the_endpoint_by_hand(masters: &Masters) {
     ];
     wait_for(masters, &with_name);
     as_root(&NAMES, REISSUE);
-    etcdha("frontend install --by unit");
+    etcdha("frontend install --as systemd");
     wait_for(masters, &["kubeconfig", "config-map"]);
     as_root(&NODES, KUBECONFIGS);
     wait_for(masters, &["config-map"]);

@@ -3,13 +3,16 @@
 use std::time::Instant;
 
 use etcdha_testbed::kubernetes::KUBEADM_CONFIG;
+use etcdha_testbed::run;
 
 use super::NAMES;
 use super::apply::{read, run_pod};
 use crate::expiry::expire;
+use crate::guide::Guide;
 use crate::kubernetes::masters::{Masters, READY};
 use crate::takeover::fixture::{assert_has, etcdha, shell};
 
+const PAGE: &str = "emergency/expired.md";
 const PKI: &str = "/etc/kubernetes/pki";
 
 /// `status` never exits with 0 here, because of what stock kubeadm lacks.
@@ -17,7 +20,8 @@ fn wait_for_all(masters: &Masters) {
     for name in NAMES {
         masters.kubectl(name).wait_ready(READY).unwrap();
     }
-    assert_has(&etcdha(masters, 5, "status"), "tolerates 1 failure");
+    let status = Guide::read(PAGE).command("status");
+    assert_has(&etcdha(masters, 5, &status), "tolerates 1 failure");
 }
 
 fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
@@ -26,7 +30,8 @@ fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
         host.power_on().unwrap();
     }
     shell(masters.host("w1"), "systemctl restart kubelet");
-    etcdha(masters, 1, "status");
+    let index = Guide::read("emergency/README.md");
+    etcdha(masters, 1, &index.command("status"));
     assert_has(
         &etcdha(masters, 3, "certs renew-ca --yes"),
         "[certificates-expired]",
@@ -36,7 +41,7 @@ fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
     if pod == "leaves" {
         assert_has(&etcdha(masters, 3, reset), "etcdha certs check");
     }
-    let report = etcdha(masters, 5, "doctor");
+    let report = etcdha(masters, 5, &index.command("doctor"));
     assert!(
         report
             .split("fix: ")
@@ -46,7 +51,7 @@ fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
         "{report}"
     );
     let begin = Instant::now();
-    etcdha(masters, 0, "certs renew --all --yes");
+    etcdha(masters, 0, &Guide::read(PAGE).confirmed("certs renew"));
     run_pod(masters, "m1", pod);
     let time = format!("{pod}: a new pod after {:.0?}", begin.elapsed());
     wait_for_all(masters);
@@ -110,4 +115,8 @@ fn one_command_brings_the_cluster_back() {
     }
     shell(m3, "pkill -9 -x etcd");
     println!("{}", reboot_and_renew(masters, "authorities"));
+
+    etcdha(masters, 0, &Guide::read(PAGE).command("kubeconfig"));
+    let mut kubectl = masters.operator().command("kubectl");
+    run(kubectl.args(["--kubeconfig=prod.conf", "get", "nodes"])).unwrap();
 }

@@ -15,7 +15,7 @@ use etcdha_testbed::{BedConfig, Host, Output, capture, run, wait};
 
 use super::frontend_load::{Load, LoadStats, Moment};
 use crate::kubernetes::masters::{Masters, READY};
-use crate::support::{BINARY, PROGRAM};
+use crate::support::{PROGRAM, binary};
 
 const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
 const VIP: &str = "169.254.247.1";
@@ -63,7 +63,7 @@ fn prepare() -> Masters {
     let archive = image(&masters);
     for name in JOINING {
         masters.host(name).import_image(&archive).unwrap();
-        masters.host(name).install(Path::new(BINARY)).unwrap();
+        masters.host(name).install(Path::new(binary())).unwrap();
     }
     std::fs::copy(ca(&masters), masters.file("ca.crt")).unwrap();
     let install = ["frontend", "install", "--yes", "--ca", "ca.crt"];
@@ -92,7 +92,7 @@ fn image(masters: &Masters) -> std::path::PathBuf {
     let archive = masters.file("etcdha.tar");
     let root = env!("CARGO_MANIFEST_DIR");
     let mut script = Command::new(format!("{root}/scripts/image"));
-    let output = run(script.arg(BINARY).arg(&archive)).unwrap();
+    let output = run(script.arg(binary()).arg(&archive)).unwrap();
     assert!(output.stdout.contains("localhost/etcdha:"), "{output:?}");
     archive
 }
@@ -268,7 +268,7 @@ fn grow(fixture: &mut Fixture, load: &Load, clients: &ApiClients) {
 
     for (what, command) in [
         ("m1 restarted", &["member", "add", "m1", "--yes"][..]),
-        ("repointed", &["apiserver", "repoint", "--yes"]),
+        ("repointed", &["etcd", "repoint", "--yes"]),
     ] {
         let (failed, from) = (clients.failed().len(), Moment::now());
         fixture.masters.run_expecting(0, command);
@@ -281,7 +281,7 @@ fn grow(fixture: &mut Fixture, load: &Load, clients: &ApiClients) {
 
 /// Removes the front end, and asserts that nothing is left on any node.
 fn remove_frontend(masters: &Masters) {
-    masters.run_expecting(0, &["frontend", "install", "--remove", "--yes"]);
+    masters.run_expecting(0, &["frontend", "remove", "--yes"]);
     for name in [&MASTERS[..], &["w1"]].concat() {
         let hosts = std::fs::read_to_string(masters.host(name).path("/etc/hosts"));
         assert!(!hosts.unwrap_or_default().contains(NAME), "{name}");
@@ -293,7 +293,7 @@ fn remove_frontend(masters: &Masters) {
     })
     .unwrap();
     let mut clean = masters.host("w1").command("etcdha").unwrap();
-    let clean = capture(clean.args(["frontend", "clean", "--yes"])).unwrap();
+    let clean = capture(clean.args(["frontend", "remove", "--this-host", "--yes"])).unwrap();
     assert!(clean.status.success(), "{clean:?}");
     let table = masters.host("w1").run(&["nft", "list", "tables"]).unwrap();
     assert!(!table.stdout.contains("etcdha"), "{table:?}");

@@ -30,11 +30,11 @@ fn change_members(masters: &Masters, run: &dyn Fn(&str)) {
         &etcdha(
             masters,
             3,
-            "upgrade --to 3.5.9 --image localhost:1/etcd:3.5.9 --yes",
+            "etcd upgrade --to 3.5.9 --image localhost:1/etcd:3.5.9 --yes",
         ),
         "[image-missing]",
     );
-    run(&format!("upgrade --to {}", ETCD.version()));
+    run(&format!("etcd upgrade --to {}", ETCD.version()));
     edit(
         masters,
         "etcdha.yaml",
@@ -52,7 +52,7 @@ fn change_members(masters: &Masters, run: &dyn Fn(&str)) {
         );
     }
     run("member restart");
-    run("defrag --always");
+    run("etcd defrag --force");
 }
 
 fn change_authorities(masters: &Masters, run: &dyn Fn(&str)) {

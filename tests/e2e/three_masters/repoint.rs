@@ -41,14 +41,14 @@ fn all_use_all_members_and_roll_back(masters: &Masters) {
         .run(&["create", "configmap", "kept", "--from-literal=word=here"])
         .unwrap();
 
-    masters.run_expecting(0, &["apiserver", "repoint", "--dry-run"]);
+    masters.run_expecting(0, &["etcd", "repoint", "--dry-run"]);
     assert_eq!(
         names.map(|name| masters.manifest(name)),
         before,
         "a dry run changes nothing"
     );
 
-    let done = masters.run_expecting(0, &["apiserver", "repoint", "--yes"]);
+    let done = masters.run_expecting(0, &["etcd", "repoint", "--yes"]);
     for other in ["m2", "m1"] {
         let seen = format!("one written through {other} is seen by it");
         assert!(done.stdout.contains(&seen), "{}", done.stdout);
@@ -65,7 +65,7 @@ fn all_use_all_members_and_roll_back(masters: &Masters) {
         assert_eq!(masters.leftovers(name), Vec::<String>::new());
     }
 
-    let again = masters.run_expecting(0, &["apiserver", "repoint", "--yes"]);
+    let again = masters.run_expecting(0, &["etcd", "repoint", "--yes"]);
     assert!(again.stdout.contains("Nothing to do"), "{}", again.stdout);
     let status = masters.status();
     let version = Kubernetes::find().version().unwrap().to_string();
@@ -85,7 +85,7 @@ fn all_use_all_members_and_roll_back(masters: &Masters) {
 
     an_apiserver_outlives_its_own_member(masters);
 
-    masters.run_expecting(0, &["apiserver", "rollback", "--yes"]);
+    masters.run_expecting(0, &["etcd", "repoint", "--servers", "previous", "--yes"]);
     assert_eq!(names.map(|name| masters.manifest(name)), before);
     for name in names {
         masters.kubectl(name).wait_ready(READY).unwrap();
@@ -94,7 +94,7 @@ fn all_use_all_members_and_roll_back(masters: &Masters) {
             .get_json(&["configmap", "later"])
             .unwrap();
     }
-    let back = masters.run_expecting(0, &["apiserver", "rollback", "--yes"]);
+    let back = masters.run_expecting(0, &["etcd", "repoint", "--servers", "previous", "--yes"]);
     assert!(back.stdout.contains("Nothing to do"), "{}", back.stdout);
 }
 
@@ -119,7 +119,7 @@ fn an_apiserver_outlives_its_own_member(masters: &Masters) {
         .run(&["create", "configmap", "later", "--from-literal=a=b"])
         .unwrap();
     // A rollback would point m1's apiserver at a member that is down.
-    let refused = masters.run_expecting(3, &["apiserver", "rollback", "--yes"]);
+    let refused = masters.run_expecting(3, &["etcd", "repoint", "--servers", "previous", "--yes"]);
     assert!(
         refused.stderr.contains("refused [etcd-server-unusable]"),
         "{}",
@@ -130,7 +130,7 @@ fn an_apiserver_outlives_its_own_member(masters: &Masters) {
         .write_manifest("etcd.yaml", &etcd)
         .unwrap();
     wait::until("m1's etcd to be back", READY, || {
-        masters.run_quietly(&["apiserver", "rollback", "--dry-run"])
+        masters.run_quietly(&["etcd", "repoint", "--servers", "previous", "--dry-run"])
     })
     .unwrap();
 }
@@ -152,7 +152,7 @@ fn only_the_one_with_a_wrong_file_is_rolled_back(masters: &Masters) {
     let third = masters.apiserver_pid("m3");
 
     let repoint = [
-        "apiserver",
+        "etcd",
         "repoint",
         "--yes",
         "--wait=60s",
@@ -183,10 +183,7 @@ fn only_the_one_with_a_wrong_file_is_rolled_back(masters: &Masters) {
     // attempt number: otherwise the kubelet would back off for minutes.
     m2.check(&["cp", "--remove-destination", OUTSIDE, NEW_CA])
         .unwrap();
-    masters.run_expecting(
-        0,
-        &["apiserver", "repoint", "--yes", "--etcd-cafile", NEW_CA],
-    );
+    masters.run_expecting(0, &["etcd", "repoint", "--yes", "--etcd-cafile", NEW_CA]);
     assert!(masters.manifest("m2").contains("etcdha.dev/attempt: \"2\""));
     for name in names {
         assert!(

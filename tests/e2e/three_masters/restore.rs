@@ -101,15 +101,7 @@ fn all_lost_data_comes_back_by_one_command(masters: &Masters) -> String {
     let mut watch = open_watch(masters, &seen);
     lose_all_data(masters);
 
-    let words = [
-        "snapshot",
-        "restore",
-        "--cluster",
-        "etcd.db",
-        "--yes",
-        "-o",
-        "json",
-    ];
+    let words = ["restore", "etcd.db", "--yes", "-o", "json"];
     let restored = masters.run_expecting(0, &words);
     let report: Value = serde_json::from_str(&restored.stdout).unwrap();
     assert_eq!(report["apiservers"], serde_json::json!(NAMES));
@@ -159,7 +151,7 @@ fn a_restore_killed_while_apiservers_restart_is_finished_and_wipes_nothing(maste
     masters.run_expecting(0, &["snapshot", "save", "second.db"]);
     create(masters, "lost-again");
     lose_all_data(masters);
-    let words = ["snapshot", "restore", "--cluster", "second.db", "--yes"];
+    let words = ["restore", "second.db", "--yes"];
     let mut run = masters.start(&words);
     run.wait_for(true, &["put kube-apiserver.yaml back", "m2"]);
     run.kill();
@@ -183,9 +175,7 @@ fn a_restore_that_fails_before_verification_is_rolled_back(masters: &Masters) {
     let good = fs::read(&cert).unwrap();
     fs::write(&cert, "no certificate").unwrap();
     let words = [
-        "snapshot",
         "restore",
-        "--cluster",
         "first.db",
         "--yes",
         "--replace-running",

@@ -9,6 +9,7 @@ use etcdha_testbed::{Host, Output, wait};
 
 use super::NAMES;
 use super::restore::{create, has};
+use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{Masters, READY};
 
 /// Returns how long the API was down in each disaster, counted from the operator's command.
@@ -22,18 +23,17 @@ pub(super) fn run() -> String {
     format!("restore: {restore} s, recover: {recover} s, replace: {replace} s")
 }
 
-/// Runs a line of a document. Only the addresses and the login are the test's, and `--yes` stands
-/// for the answer at the terminal.
-fn follow(masters: &Masters, page: &str, line: &str) -> Output {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
-    let printed = |it: &str| it.split(" #").next().unwrap().trim() == line;
-    assert!(text.lines().any(printed), "{page} does not print: {line}");
-    let mut line = line.replace("root@", "admin@");
+/// Runs a command as a page prints it. Only the addresses and the login are the test's, and `--yes`
+/// stands for the answer at the terminal.
+fn follow(masters: &Masters, page: &str, command: &str) -> Output {
+    let mut line = Guide::read(page)
+        .command(command)
+        .replace("root@", "admin@");
     for (number, name) in (11..).zip(NAMES) {
         let address = masters.host(name).address().to_string();
         line = line.replace(&format!("10.0.0.{number}"), &address);
     }
-    let mut args: Vec<_> = line.split(' ').skip(1).collect();
+    let mut args = words(&line);
     let asks = [
         "add", "repoint", "restore", "recover", "replace", "schedule",
     ];
@@ -46,22 +46,21 @@ fn follow(masters: &Masters, page: &str, line: &str) -> Output {
 fn main_job(masters: &Masters) {
     let workers = [masters.host("m2"), masters.host("m3")];
     masters.join().workers(&workers).unwrap();
-    let guide = |line| follow(masters, "docs/guides/members.md", line);
+    let guide = |command| follow(masters, "guides/members.md", command);
     let manifest = masters.host("m1").manifest_path("kube-apiserver.yaml");
     let before = fs::read(&manifest).unwrap();
-    guide("etcdha discover root@10.0.0.11 --member m2=10.0.0.12 --member m3=10.0.0.13");
-    let output = guide("etcdha member add m2 m3").stderr;
+    guide("discover");
+    let output = guide("member add").stderr;
     assert!(output.contains("restart its apiserver"), "{output}");
     assert_eq!(fs::read(&manifest).unwrap(), before);
-    guide("etcdha etcd repoint m1");
-    guide("etcdha status");
+    guide("etcd repoint");
+    guide("status");
     masters.add_apiservers(&NAMES[1..]);
     masters.wait_healthy();
 }
 
 fn the_timer_saves(masters: &Masters) {
-    let line = "etcdha snapshot schedule install /var/backups/etcd --every 6h --keep-last 28";
-    follow(masters, "docs/guides/backups.md", line);
+    follow(masters, "guides/backups.md", "snapshot schedule install");
     for host in NAMES.map(|name| masters.host(name)) {
         host.check(&["systemctl", "is-active", "etcdha-snapshot.timer"])
             .unwrap();
@@ -72,20 +71,18 @@ fn the_timer_saves(masters: &Masters) {
 
 fn damaged_data_is_restored(masters: &Masters) -> u64 {
     create(masters, "saved");
-    follow(
-        masters,
-        "docs/guides/backups.md",
-        "etcdha snapshot save backups/",
-    );
+    follow(masters, "guides/backups.md", "snapshot save");
     create(masters, "unsaved");
     power_cut(masters, &NAMES, |host| {
         overwrite(&host.path("/var/lib/etcd/member/snap/db"));
     });
     let start = Instant::now();
-    let restore = "etcdha restore backups/";
-    follow(masters, "docs/emergency/restore.md", restore);
+    let page = "emergency/restore.md";
+    follow(masters, page, "restore");
     let took = served_by_all(masters, "saved", start);
     assert!(!has(masters, "m1", "unsaved"));
+    follow(masters, page, "status");
+    follow(masters, page, "snapshot save");
     took
 }
 
@@ -101,8 +98,7 @@ fn one_good_disk_is_recovered(masters: &Masters) -> u64 {
         }
     });
     let start = Instant::now();
-    let recover = "etcdha recover";
-    let output = follow(masters, "docs/emergency/quorum-lost.md", recover).stderr;
+    let output = follow(masters, "emergency/quorum-lost.md", "recover").stderr;
     // The two lost disks were a majority, and may have had more.
     assert!(output.contains("may be missing"), "{output}");
     served_by_all(masters, "late", start)
@@ -125,11 +121,13 @@ fn an_emptied_first_master_is_replaced(masters: &Masters) -> u64 {
         m1.check(&grep)
     })
     .unwrap();
-    let output = masters.run_expecting(5, &["status"]).stdout;
+    let page = "emergency/master-died.md";
+    let status = Guide::read(page).command("status");
+    let output = masters.run_expecting(5, &words(&status)).stdout;
     assert!(output.contains("etcdha member replace m1"), "{output}");
     assert!(!output.contains("To stop"), "{output}");
     let start = Instant::now();
-    masters.run_expecting(0, &["member", "replace", "m1", "--yes"]);
+    follow(masters, page, "member replace");
     served_by_all(masters, "kept", start)
 }
 

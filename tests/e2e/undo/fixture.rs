@@ -8,7 +8,7 @@ use etcdha_testbed::{Bed, BedConfig, EtcdRelease, HostConfig, Output, capture, w
 
 use crate::cluster::Cluster;
 use crate::member_add::run::Run;
-use crate::support::{BINARY, PROGRAM, TIMEOUT};
+use crate::support::{PROGRAM, TIMEOUT, binary};
 
 pub(super) const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -84,7 +84,7 @@ impl Fixture {
     /// Starts a command on a terminal, and returns once it prompts for confirmation.
     pub(super) fn prompt(&self, arguments: &str) -> Prompt {
         let transcript = self.cluster.dir.join("terminal");
-        let line = format!("{BINARY} {arguments}");
+        let line = format!("{} {arguments}", binary());
         // script(1) of util-linux gives it a terminal.
         let child = Command::new("script")
             .args(["--quiet", "--return", "--command", &line, "/dev/null"])

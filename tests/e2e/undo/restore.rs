@@ -1,18 +1,11 @@
-//! Undoing `snapshot restore --cluster`.
+//! Undoing `restore`.
 
 use etcdha_testbed::etcd::wait_healthy;
 
 use super::fixture::{Fixture, NAMES};
 use crate::support::TIMEOUT;
 
-const RESTORE: [&str; 6] = [
-    "snapshot",
-    "restore",
-    "--cluster",
-    "etcd.db",
-    "--replace-running",
-    "--yes",
-];
+const RESTORE: [&str; 4] = ["restore", "etcd.db", "--replace-running", "--yes"];
 
 async fn all_answer(fixture: &Fixture) {
     for endpoint in fixture.cluster.endpoints(&NAMES) {

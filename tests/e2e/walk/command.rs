@@ -56,7 +56,7 @@ impl Outcome {
         const OWN: [&str; 7] = [
             "--yes",
             "--scratch",
-            "--etcd",
+            "--etcd-binary",
             "--state-dir",
             "--config",
             "--wait",
@@ -65,12 +65,10 @@ impl Outcome {
         const GOALS: [&str; 3] = ["--with=", "--to=", "--address="];
         let mut lines = self.text.lines().filter(|it| it.contains(" --yes"));
         let line = lines.find_map(|it| it.strip_prefix("etcdha "))?;
-        let (mut flags, mut words): (Vec<_>, Vec<_>) =
+        let (mut flags, words): (Vec<_>, Vec<_>) =
             line.split(' ').partition(|word| word.starts_with("--"));
         flags.retain(|flag| !OWN.iter().any(|own| flag.starts_with(own)));
         flags.sort_by_key(|flag| !GOALS.iter().any(|goal| flag.starts_with(goal)));
-        let end = words.len().min(2);
-        words.splice(end..end, flags.extract_if(.., |flag| *flag == "--cluster"));
         Some([words, flags].concat().join(" ").replace('=', " "))
     }
 

@@ -15,13 +15,16 @@ impl Walk<'_> {
         let steps = 4 * self.view.voters().len();
         let mut lines = vec![
             "member restart".to_owned(),
-            "defrag --always".to_owned(),
+            "etcd defrag --force".to_owned(),
             format!("certs renew-ca --validity {}y", 11 + number),
             "certs rotate-ca --allow-other-clients".to_owned(),
         ];
         if self.hosts.release == EtcdRelease::V3_4 {
             lines.extend(vec![
-                format!("upgrade --to {}", EtcdRelease::V3_5.version());
+                format!(
+                    "etcd upgrade --to {}",
+                    EtcdRelease::V3_5.version()
+                );
                 3
             ]);
         }

@@ -39,7 +39,7 @@ async fn a_foreign_etcd_at_a_members_address_counts_as_down(cluster: &Cluster, f
     // A member given in `--without` counts as down, whatever answers at its address now.
     let third = file.find("- name: m3").unwrap();
     cluster.write_file(&file[..third]);
-    let restore = ["snapshot", "restore", "--cluster", "after.db", "--dry-run"];
+    let restore = ["restore", "after.db", "--dry-run"];
     let lost = ["--replace-running", "--without=m3"];
     cluster.run_expecting(0, &[&restore[..], &lost].concat());
     cluster.write_file(&before_the_growth(file));
@@ -61,7 +61,7 @@ async fn a_restore_refuses_to_drop_members_missing_from_the_file() {
     assert_eq!(status["undeclared"], serde_json::json!(["m2", "m3"]));
 
     let refuses = |id: &str, file: &str, more: &[&str]| {
-        let restore = ["snapshot", "restore", "--cluster", file, "--yes"];
+        let restore = ["restore", file, "--yes"];
         let restore = [&restore[..], &["--replace-running"], more].concat();
         let refused = cluster.run_expecting(3, &restore);
         let headline = format!("refused [{id}]: nothing was changed");
@@ -72,13 +72,7 @@ async fn a_restore_refuses_to_drop_members_missing_from_the_file() {
     refuses("members-unnamed", "after.db", &["--without=m2"]);
     let both = ["--without=m2", "--without=m3"];
     refuses("left-out-lives", "after.db", &both);
-    let unknown = [
-        "snapshot",
-        "restore",
-        "--cluster",
-        "after.db",
-        "--without=m7",
-    ];
+    let unknown = ["restore", "after.db", "--without=m7"];
     cluster.run_expecting(2, &unknown);
 
     // A member that is cut off costs one timeout in total, however many requests there are.

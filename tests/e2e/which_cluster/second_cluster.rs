@@ -6,6 +6,7 @@ use etcdha_testbed::etcd::{load, wait_healthy};
 use etcdha_testbed::{EtcdRelease, Host, wait};
 
 use crate::cluster::Cluster;
+use crate::guide::{Guide, words};
 use crate::member_add::run::Run;
 use crate::member_remove::assert_retired;
 use crate::support::{TIMEOUT, json};
@@ -123,7 +124,8 @@ async fn a_removed_first_member_returns_empty(cluster: &Cluster) {
     let output = complaint(cluster);
     assert!(output.contains("stop the etcd on m1 now"), "{output}");
     assert!(output.contains("etcdha node clean m1"), "{output}");
-    cluster.run_expecting(0, &["node", "clean", "m1", "--yes"]);
+    let clean = Guide::read("emergency/master-died.md").confirmed("node clean");
+    cluster.run_expecting(0, &words(&clean));
     assert_retired(m1);
     cluster.run_expecting(0, &["member", "add", "m1", "--yes"]);
 }
@@ -134,7 +136,7 @@ async fn a_member_starts_empty_after_a_restore(cluster: &Cluster, stock: &str) {
     m1.kill_all();
     m1.write_manifest("etcd.yaml", stock).unwrap();
     m1.start().unwrap();
-    let restore = ["snapshot", "restore", "--cluster", "s.db", "--yes"];
+    let restore = ["restore", "s.db", "--yes"];
     cluster.run_expecting(0, &[&restore[..], &["--replace-running"]].concat());
     cluster.wait_healthy();
 
@@ -162,7 +164,7 @@ async fn hosts_that_were_left_out_return(cluster: &Cluster) {
     for name in ["m2", "m3"] {
         cluster.host(name).kill_all();
     }
-    let restore = ["snapshot", "restore", "--cluster", "later.db", "--yes"];
+    let restore = ["restore", "later.db", "--yes"];
     cluster.run_expecting(0, &[&restore[..], &["--without=m2,m3"]].concat());
     for name in ["m2", "m3"] {
         cluster.host(name).start().unwrap();

@@ -29,7 +29,7 @@ kubectl -n kube-system get configmap kubeadm-config -o jsonpath='{.data.ClusterC
 mv /etc/kubernetes/pki/apiserver.crt /etc/kubernetes/pki/apiserver.key /root/
 kubeadm init phase certs apiserver --config /root/cluster.yaml
 END
-etcdha frontend install --by unit --yes
+etcdha frontend install --as systemd --yes
 ssh m1 sudo sh -e <<'END'
 export KUBECONFIG=/etc/kubernetes/admin.conf
 edit='s|server: https://.*|server: https://api.internal:6443|'

@@ -103,7 +103,7 @@ pub(crate) fn run(options: &SshOptions) -> Result<()> {
         }
     }
     let names: Vec<_> = (2..=HOSTS).map(|number| format!("m{number}")).collect();
-    let mut issue = vec!["certs", "gen", "--hosts", "--yes"];
+    let mut issue = vec!["certs", "gen", "--on=hosts", "--yes"];
     issue.extend(names.iter().map(String::as_str));
     fixture.time_command(Access::Mounts, HOSTS, &issue)?;
     fixture.time_command(Access::Ssh, HOSTS, &["certs", "check"])?;

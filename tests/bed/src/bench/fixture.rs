@@ -92,11 +92,7 @@ impl Fixture {
         self.join.certify(host)?;
         let member = format!("--member={name}={}", host.address());
         exec::run(self.operator.command("rm").args(["-f", "etcdha.yaml"]))?;
-        exec::run(
-            &mut self
-                .operator
-                .etcdha(&["kubeadm", "discover", "m1", &member]),
-        )?;
+        exec::run(&mut self.operator.etcdha(&["discover", "m1", &member]))?;
         // The first command copies etcdha to the host; do that now, as kubeadm is preinstalled too.
         let plan = ["member", "add", name, "--allow-two", "--dry-run"];
         exec::run(&mut self.operator.etcdha(&plan)).map(drop)

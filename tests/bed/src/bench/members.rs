@@ -70,7 +70,7 @@ pub(crate) fn run(options: &MembersOptions) -> Result<()> {
                 .0,
         );
         fixture.shrink_to_one()?;
-        ours.push(change("cluster grow --to=3 --no-restart")?);
+        ours.push(change("member add m2 m3 --no-restart")?);
         if round < options.rounds {
             fixture.shrink_to_one()?;
         }
@@ -82,10 +82,10 @@ pub(crate) fn run(options: &MembersOptions) -> Result<()> {
         "member move-leader m2",
         &format!("member update m2 --address={address} --allow-quorum-risk"),
         "member replace m3 --with=m4",
-        "cluster grow --to=5",
+        "member add m3 m5",
         "member move-leader m2",
         "member remove m2",
-        "cluster shrink --to=3",
+        "member remove m5",
     ] {
         change(line)?;
     }
@@ -136,7 +136,7 @@ impl Fixture {
             dir,
             bed,
         };
-        fixture.etcdha("certs gen m2 m3 --hosts")?;
+        fixture.etcdha("certs gen m2 m3 --on hosts")?;
         Ok(fixture)
     }
 
