@@ -3,8 +3,9 @@
 //! The guards of the advised command are tried on the same inventory. So the advice names the flag
 //! that this cluster needs, or says what has to come first. Adapting advice twice changes nothing.
 
-use etcdha_inventory::{Expiring, Expiry, Inventory};
-use etcdha_model::RefusalId;
+use etcdha_inventory::{Access, Expiring, Expiry, Fact, HostFacts, Inventory};
+use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::{NodeName, RefusalId, Role};
 use etcdha_pki::check::{Rule, WARN_DAYS};
 use jiff::Timestamp;
 
@@ -31,6 +32,33 @@ pub(super) fn adapt(findings: &mut [Finding], inventory: &Inventory) {
         avoid_crash(fix, inventory);
         add_obstacles(fix, inventory);
     }
+}
+
+/// Returns the fix for a master of a kubeadm cluster that has lost more than etcd's data, which is
+/// all that `member replace` brings back.
+pub(super) fn for_lost_master(inventory: &Inventory, name: &NodeName) -> Option<Fix> {
+    let member = inventory.declared.as_ref()?.member(name)?;
+    let has_control_plane = |host: &HostFacts| {
+        let mut pods = host.pods.known().into_iter().flat_map(|it| &it.pods);
+        host.can_run() && pods.any(|pod| pod.component == Component::Scheduler)
+    };
+    if !member.roles.contains(&Role::ControlPlane) || !inventory.hosts.iter().any(has_control_plane)
+    {
+        return None;
+    }
+    let host = inventory.host(name)?;
+    if matches!(host.access, Fact::Known(Access::LoginFailed { .. })) {
+        let fix = Fix::action(
+            "reinstall it, or give it state: absent and add another host to the cluster file, \
+             then: etcdha apply",
+        );
+        return Some(fix.when(format!("If {name} does not come back")));
+    }
+    let is_bare = host.setup.is_absent()
+        && host.pods.known().is_some_and(|it| it.pods.is_empty())
+        && host.data.known().is_some_and(|data| !data.has_log);
+    (host.can_run() && is_bare)
+        .then(|| Fix::action("etcdha apply").when(format!("To set {name} up as a master again")))
 }
 
 fn is_about_expiry(id: FindingId) -> bool {
@@ -148,5 +176,63 @@ fn precondition(refusal: RefusalId) -> &'static str {
             "once the CA's key is on a master, or the CA has signed what etcdha certs csr --all requests"
         }
         _ => "once the other findings are dealt with",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_examples::{POD, inventory, spec_of, view};
+    use etcdha_inventory::Trouble;
+    use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
+
+    use super::*;
+    use crate::examine::status::ClusterStatus;
+
+    #[test]
+    fn a_master_that_has_lost_more_than_its_data_needs_apply() {
+        let mut found = inventory(&spec_of(3), view(&[(1, false), (2, true), (3, true)]), POD);
+        let advice = |found: &Inventory| {
+            let status = ClusterStatus::of(found).unwrap();
+            let all = crate::findings::lines(&status.problems).join("\n");
+            format!("{all}\n{}", status.advice().unwrap())
+        };
+        let reached = found.hosts[0].access.clone();
+        let gone = Fact::Known(Access::LoginFailed {
+            what: String::new(),
+            fix: String::new(),
+        });
+        // Without a control plane, etcd is all that there is to replace.
+        found.hosts[0].access = gone;
+        assert!(advice(&found).ends_with("member replace m1"));
+
+        for host in &mut found.hosts {
+            host.pods = Fact::Known(MasterPods {
+                name: host.name.clone(),
+                pods: vec![PodFacts {
+                    component: Component::Scheduler,
+                    manifest: Manifest::Valid("/kube-scheduler.yaml".into()),
+                    copies: Vec::new(),
+                    process: Process::Runs,
+                    logged: None,
+                    kubelet_logged: None,
+                }],
+                is_kubelet_stopped: false,
+            });
+        }
+        assert!(advice(&found).ends_with("cluster file, then: etcdha apply"));
+
+        let host = &mut found.hosts[0];
+        (host.access, host.process) = (reached, Fact::Absent);
+        host.trouble = Fact::Known(Trouble::default());
+        host.data.known_mut().unwrap().has_log = false;
+        assert!(advice(&found).ends_with("member replace m1"));
+
+        found.hosts[0].setup = Fact::Absent;
+        found.hosts[0].pods.known_mut().unwrap().pods.clear();
+        let text = advice(&found);
+        assert!(
+            text.ends_with("etcdha apply") && !text.contains("replace"),
+            "{text}"
+        );
     }
 }

@@ -52,6 +52,8 @@ pub struct ClusterStatus {
     pub strays: Vec<Stray>,
     /// The nodes whose members are down because of their release. Their data is sound.
     with_wrong_release: Vec<NodeName>,
+    /// The masters that a new member alone would not bring back, each with its fix.
+    lost_masters: BTreeMap<NodeName, Fix>,
 }
 
 impl ClusterStatus {
@@ -99,6 +101,12 @@ impl ClusterStatus {
             }
         }
         status.add_diagnoses(inventory, spec);
+        for name in spec.control_planes().map(|master| &master.name) {
+            let fix = advice::for_lost_master(inventory, name);
+            status
+                .lost_masters
+                .extend(fix.map(|fix| (name.clone(), fix)));
+        }
         advice::adapt(&mut status.problems, inventory);
         advice::adapt(&mut status.notes, inventory);
         Some(status)
@@ -192,6 +200,10 @@ impl ClusterStatus {
             return Some(fix.when("Because the entries without a process leave no majority"));
         }
         let first = down.first()?;
+        let lost_master = first.host.as_ref().and_then(|it| self.lost_masters.get(it));
+        if has_quorum && down.len() == 1 && lost_master.is_some() {
+            return lost_master.cloned();
+        }
         let who = first.name_in_commands();
         let name = shell_word(who);
         let is_lost = format!("If {name} does not come back");
@@ -264,6 +276,7 @@ pub(crate) fn cluster_status(
         unlisted: declared.unlisted,
         undeclared: declared.undeclared,
         with_wrong_release: Vec::new(),
+        lost_masters: BTreeMap::new(),
         others: declared.others,
         strays: spec.map_or(Vec::new(), |spec| {
             second_cluster::strays(spec, view, removals)

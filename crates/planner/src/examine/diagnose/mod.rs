@@ -11,6 +11,7 @@ use etcdha_inventory::etcd::Rejection;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 
 use self::evaluate::{Facts, RUNS_IN_SILENCE, Remedy, evaluate};
+use super::advice::for_lost_master;
 use crate::Request;
 use crate::findings::{Danger, Finding, FindingId, Fix};
 
@@ -111,10 +112,12 @@ pub(super) fn diagnose<'m>(
     let found = found.into_iter().map(|(node, cause, remedy)| {
         let fix = match remedy {
             Remedy::Run(fix) => Some(*fix),
-            Remedy::Rebuild if has_quorum => Some(Fix::request(Request::Replace {
-                old: node.clone(),
-                new: node.clone(),
-            })),
+            Remedy::Rebuild if has_quorum => for_lost_master(inventory, &node).or_else(|| {
+                Some(Fix::request(Request::Replace {
+                    old: node.clone(),
+                    new: node.clone(),
+                }))
+            }),
             Remedy::Rebuild => is_last_resort.then(|| Fix::action(RECOVER)),
             Remedy::Unknown => None,
         };
