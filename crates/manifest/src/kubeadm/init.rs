@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use etcdha_model::ClusterSpec;
+use etcdha_model::{ClusterSpec, without_secret};
 use serde_json::{Value, json};
 
 use super::combine::{Combined, combine};
@@ -51,6 +51,46 @@ impl InitConfig {
     pub fn text(&self) -> String {
         let first = [&self.init, &self.cluster.document].into_iter();
         file(first.chain(&self.components))
+    }
+
+    /// Returns one line for each value in the file, without those that may be secret.
+    pub fn settings(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        let first = [&self.init, &self.cluster.document].into_iter();
+        for document in first.chain(&self.components) {
+            let kind = document["kind"].as_str().unwrap_or_default();
+            let fields = document.as_object().into_iter().flatten();
+            for (key, value) in fields.filter(|(key, _)| *key != "kind") {
+                list_values(&format!("{kind}.{key}"), value, &mut lines);
+            }
+        }
+        lines
+    }
+}
+
+fn list_values(path: &str, value: &Value, lines: &mut Vec<String>) {
+    let lower = path.to_ascii_lowercase();
+    // A variable may hold anything, whatever it is called.
+    let is_secret = ["token", "certificatekey", "extraenvs"]
+        .iter()
+        .any(|word| lower.contains(word));
+    match value {
+        _ if is_secret => lines.push(format!("{path}=…")),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                list_values(&format!("{path}.{key}"), value, lines);
+            }
+        }
+        Value::Array(items) if items.iter().any(Value::is_object) => {
+            for (index, item) in items.iter().enumerate() {
+                match item["name"].as_str().zip(item.get("value")) {
+                    Some((name, value)) => list_values(&format!("{path}.{name}"), value, lines),
+                    None => list_values(&format!("{path}[{index}]"), item, lines),
+                }
+            }
+        }
+        Value::String(text) => lines.push(without_secret(&format!("{path}={text}"))),
+        other => lines.push(without_secret(&format!("{path}={other}"))),
     }
 }
 
@@ -252,6 +292,22 @@ mod tests {
             let cluster = init(&user).unwrap().cluster;
             assert_eq!(cluster.version().unwrap().to_string(), "v1.34.3");
             assert_eq!(cluster.skipped.len(), 1);
+        }
+    }
+
+    #[test]
+    fn the_merged_settings_are_listed_without_secrets() {
+        let user = format!(
+            "{HEAD}InitConfiguration\nbootstrapTokens: [{{token: hush}}]\ncertificateKey: hush\n---\n\
+             {HEAD}ClusterConfiguration\napiServer:\n  extraEnvs: [{{name: A, value: hush}}]\n  \
+             extraArgs: [{{name: own, value: '2'}}, {{name: issuer, value: 'https://a:hush@b'}}]\n"
+        );
+        let lines = init(&user).unwrap().settings().join("\n");
+        for line in [
+            "ClusterConfiguration.apiServer.extraArgs.own=2",
+            "InitConfiguration.localAPIEndpoint.advertiseAddress=",
+        ] {
+            assert!(lines.contains(line) && !lines.contains("hush"), "{lines}");
         }
     }
 

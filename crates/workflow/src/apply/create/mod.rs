@@ -86,6 +86,15 @@ impl Creation {
         for (_, phase) in &phases {
             plan.append_phase(phase.clone());
         }
+        if let Some(path) = &request.spec.kubeadm.config {
+            let path = path.display();
+            plan.differences.push(format!(
+                "kubeadm gets {path}, merged with the cluster file."
+            ));
+            for setting in bare.config.settings() {
+                plan.add_detail(setting);
+            }
+        }
         let first_outlined = plan.steps.len();
         plan.append_phase(outline(&request, &bare)?);
         let later = plan.steps[first_outlined..].to_vec();
