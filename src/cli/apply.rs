@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_model::NodeName;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
 use etcdha_planner::request::{AddRequest, Inputs, RemoveRequest};
@@ -73,6 +74,10 @@ pub(super) struct ApplyArgs {
     #[arg(long, help_heading = "Behaviour")]
     allow_quorum_risk: bool,
 
+    /// Remove this absent node although it has joined after an earlier removal; may be repeated
+    #[arg(long, value_name = "NODE", help_heading = "Behaviour")]
+    remove_again: Vec<NodeName>,
+
     #[command(flatten)]
     snapshot: SnapshotFirst,
     #[command(flatten)]
@@ -91,6 +96,8 @@ struct ApplyReport {
     /// `None` if there was nothing to do.
     receipt: Option<PathBuf>,
     control_plane: Option<ControlPlaneStatus>,
+    /// The sentence that states the result.
+    summary: String,
     warnings: Vec<String>,
     postponed: Vec<String>,
 }
@@ -123,6 +130,7 @@ impl Report for ApplyReport {
         for problem in self.problems().iter().chain(warnings) {
             page.remark(&Style::Warn.paint("warning:"), &sanitize(problem));
         }
+        page.line(sanitize(&self.summary));
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {}", receipt.display()));
         }
@@ -152,6 +160,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         ..args.existing.request()
     };
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
+    request.remove_again.clone_from(&args.remove_again);
     request.is_reviewed = is_reviewed(args.change, output);
     let is_continued = request.is_continued;
     // While another run changes the hosts, their state would lead to misleading refusals.
@@ -195,7 +204,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             }
         };
         let access = etcd::access(&args.etcd, Some(&spec))?;
-        let (control_plane, warnings) = tokio::join!(
+        let (verdict, warnings) = tokio::join!(
             Box::pin(apply::verify(
                 &spec,
                 &access,
@@ -204,11 +213,13 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             )),
             Box::pin(apply::dependents(&spec, access.timeout)),
         );
+        let verdict = verdict.map_err(|error| etcd::cluster_error(&error))?;
         let report = ApplyReport {
             receipt,
             warnings,
             postponed: change.plan.postponed,
-            control_plane: control_plane.map_err(|error| etcd::cluster_error(&error))?,
+            control_plane: verdict.control_plane,
+            summary: verdict.summary,
         };
         output.emit(&report)?;
         if report.problems().is_empty() {
@@ -243,6 +254,7 @@ pub(super) fn request(
         access: etcd::request(etcd, Some(&spec))?,
         ignored_checks: Vec::new(),
         are_absent_named: false,
+        remove_again: Vec::new(),
         is_reviewed: false,
         is_continued: run.interrupted().is_some(),
         interrupted: run

@@ -18,7 +18,7 @@ use crate::{EtcdService, EtcdSettings};
 #[cfg(test)]
 mod member_tests;
 
-const GATES: &str = "feature-gates";
+pub(crate) const GATES: &str = "feature-gates";
 
 /// The gates that 3.7 has added (`server/features/etcd_features.go`). 3.6 exits on them.
 pub(crate) const GATES_OF_3_7: [&str; 2] = ["FastLeaseKeepAlive", "PriorityRequest"];

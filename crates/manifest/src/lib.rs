@@ -8,6 +8,7 @@ pub mod bootstrap;
 pub mod encryption_config;
 mod error;
 mod etcd_address;
+pub mod etcd_declared;
 pub mod etcd_edit;
 mod etcd_flags;
 mod etcd_health;

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use etcdha_model::NodeName;
 use etcdha_model::systemd::{Unit, quoted_value};
 
+use super::etcd_declared::SettingsRecord;
 use super::etcd_pod::{EtcdConfig, FlagSet, RenderError};
 
 /// A member under systemd.
@@ -108,9 +109,10 @@ pub fn render_unit(config: &UnitConfig) -> Result<UnitFiles, UnitError> {
     let lines = variables
         .iter()
         .map(|(name, value)| format!("{name}={}\n", quoted_value(value)));
+    let record = SettingsRecord::of_rendered(&config.etcd, &flags);
     Ok(UnitFiles {
         unit,
-        environment: lines.collect(),
+        environment: record.added_to(&lines.collect::<String>()),
     })
 }
 
@@ -295,6 +297,7 @@ mod tests {
         ETCD_QUOTA_BACKEND_BYTES=8589934592
         ETCD_SNAPSHOT_COUNT=10000
         ETCD_TRUSTED_CA_FILE=/etc/etcd/pki/ca.pem
+        # etcdha's record of the flags from the cluster file: {"set":{"quota-backend-bytes":"8589934592"}}
         "#);
     }
 

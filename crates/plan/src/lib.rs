@@ -63,8 +63,8 @@ pub use steps::{
 };
 pub use steps::{
     CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FirstSnapshot, InstallProgram,
-    JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, SetConfigMapServer, SetServer,
-    WaitApi, WaitFrontend,
+    JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, RecordRemoval, SetConfigMapServer,
+    SetServer, WaitApi, WaitFrontend,
 };
 pub use target::Target;
 pub use transient::Transient;

@@ -49,6 +49,8 @@ pub struct PlanPhase {
     pub steps: Range<usize>,
     /// The members that it will restart by steps that can't be predicted.
     pub restarts: Vec<NodeName>,
+    /// True if those steps will start another release of etcd.
+    pub changes_release: bool,
 }
 
 /// A plan as any release has stored it.
@@ -139,6 +141,7 @@ impl Plan {
                 title: phase.phase_title().to_owned(),
                 steps: start..start + phase.steps.len(),
                 restarts: Vec::new(),
+                changes_release: false,
             });
         }
         for mut inner in phase.phases {

@@ -10,7 +10,7 @@ use etcdha_testbed::kubernetes::{Api, ApiClients, FailedWrite, outside_leader_mo
 use etcdha_testbed::{BedConfig, Host, wait};
 
 use super::NAMES;
-use crate::guide::Guide;
+use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::member_add::run::StepEvent;
 use crate::support::{PROGRAM, json};
@@ -55,13 +55,27 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     let file = file.replacen("members:\n", &line, 1);
     masters.operator().write("etcdha.yaml", &file).unwrap();
     let output = masters.run_expecting(5, &["apply", "--yes"]).stdout;
-    for words in ["left alone: m1", "the etcd member of m1 is down"] {
-        assert!(output.contains(words), "{output}");
+    for part in ["left alone: m1", "the etcd member of m1 is down"] {
+        assert!(output.contains(part), "{output}");
     }
     masters.kubectl("m2").run(&["get", "node", "w2"]).unwrap();
 
+    let advice = masters.run_expecting(5, &["status"]).stdout;
+    assert!(
+        advice.contains("If m1 does not come back: reinstall it"),
+        "{advice}"
+    );
+
     reinstall(m1);
-    masters.run_expecting(0, &["apply", "--yes"]);
+    let advice = masters.run_expecting(5, &["status"]).stdout;
+    assert!(
+        advice.contains("as a master again: etcdha apply"),
+        "{advice}"
+    );
+    let apply = Guide::read("emergency/master-died.md").confirmed("apply");
+    let output = masters.run_expecting(0, &words(&apply)).stdout;
+    let result = "with 3 of 3 members healthy and 3 of 3 apiservers ready.";
+    assert!(output.contains(result), "{output}");
     is_complete(masters);
 }
 
@@ -85,7 +99,7 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     assert!(!output.contains("Nothing to do"), "{output}");
     assert!(output.contains("left alone: w1"), "{output}");
     let install =
-        "snapshot schedule install --as systemd /var/backups/etcd --every 6h --nodes m1 --yes";
+        "snapshot schedule install --as systemd /var/backups/etcd --every 6h --node m1 --yes";
     masters.run_expecting(0, &Vec::from_iter(install.split(' ')));
     let output = apply(3, &[("m1", absent), ("m2", ""), ("m3", "")]);
     assert!(output.contains("--allow-quorum-risk"), "{output}");
@@ -114,6 +128,16 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     .unwrap();
     assert!(apply(0, &last).contains("May any one master die?  yes"));
     has_only(masters, &["m1", "m2", "m4"]);
+    // A colleague's copy of the file still has the entry that has removed the first m1.
+    let stale = [("m1", absent), ("m2", ""), ("m3", absent), ("m4", "")];
+    let output = apply(3, &stale);
+    assert!(output.contains("[node-joined-later]"), "{output}");
+    let confirmed = "apply --remove-again m1 --allow-quorum-risk --no-restart --dry-run";
+    let output = masters.run_expecting(0, &Vec::from_iter(confirmed.split(' ')));
+    assert!(
+        output.stdout.contains("Removed from etcd: m1"),
+        "{output:?}"
+    );
 
     masters.host("m3").power_on().unwrap();
     assert!(apply(0, &last).contains("resetting m3"));
@@ -131,8 +155,9 @@ fn no_write_to_the_first_master_fails_during_apply(masters: &Masters) {
     let m1 = masters.host("m1");
     let server = format!("--server=https://{}:6443", m1.address());
     let kubelet = read(m1, "/etc/kubernetes/kubelet.conf");
+    let line = Guide::read("start/one-to-three.md").confirmed("apply");
     std::thread::scope(|scope| {
-        let apply = scope.spawn(|| masters.run_expecting(0, &["apply", "--yes"]));
+        let apply = scope.spawn(|| masters.run_expecting(0, &words(&line)));
         let (mut failed, mut slowest) = (Vec::new(), Duration::ZERO);
         for count in (0..).take_while(|_| !apply.is_finished()) {
             let (name, start) = (format!("direct-{count}"), Instant::now());
@@ -157,9 +182,9 @@ fn no_write_to_the_first_master_fails_during_apply(masters: &Masters) {
 }
 
 fn a_discovered_file_has_nothing_to_do(masters: &Masters) {
-    let discover = ["-f", "again.yaml", "kubeadm", "discover", "m1", "m2", "m3"];
+    let discover = ["-c", "again.yaml", "discover", "m1", "m2", "m3"];
     masters.run_expecting(0, &discover);
-    let output = masters.run_expecting(0, &["-f", "again.yaml", "apply"]);
+    let output = masters.run_expecting(0, &["-c", "again.yaml", "apply"]);
     assert!(output.stdout.contains("Nothing to do"), "{output:?}");
 }
 
@@ -285,9 +310,7 @@ fn stock(names: &[&str]) -> Masters {
 }
 
 pub(super) fn discover_as_documented(masters: &Masters) {
-    let mut line = Guide::read("start/one-to-three.md")
-        .commands("discover")
-        .remove(0);
+    let mut line = Guide::read("start/one-to-three.md").command("discover");
     for (number, name) in (11..).zip(NAMES) {
         let address = masters.host(name).address().to_string();
         line = line.replace(&format!("10.0.0.{number}"), &address);

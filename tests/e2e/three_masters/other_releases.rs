@@ -2,11 +2,11 @@
 //! ones. `scripts/kubernetes --others` fetches them.
 
 use etcdha_testbed::documents::ensure_keeps_shape;
-use etcdha_testbed::{BedConfig, Host};
+use etcdha_testbed::{BedConfig, Binaries, Host, etcd_version};
 
 use super::NAMES;
-use super::apply::run_pod;
-use crate::kubernetes::masters::Masters;
+use super::apply::{read, run_pod};
+use crate::kubernetes::masters::{ETCD, Masters};
 use crate::support::{PROGRAM, json};
 
 const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
@@ -33,13 +33,27 @@ fn one_master_becomes_three_on_kubernetes_1_30_with_containerd_1_7() {
 
 #[test]
 fn one_master_becomes_three_with_containerd_2() {
-    let masters = grown(|host| host.use_containerd("2"));
+    let masters = discovered(|host| host.use_containerd("2"));
+    // The same run also upgrades etcd.
+    let newest = etcd_version(&Binaries::find().new_etcd().unwrap()).unwrap();
+    let file = std::fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
+    let file = file.replace(ETCD.version(), &newest);
+    masters.operator().write("etcdha.yaml", &file).unwrap();
+    grow(&masters);
+    let manifest = read(masters.host("m1"), "/etc/kubernetes/manifests/etcd.yaml");
+    assert!(manifest.contains(&format!("{newest}-0")), "{manifest}");
     assert_all_nodes_report(&masters, "containerRuntimeVersion", "containerd://2.");
     each_master_may_die(&masters);
 }
 
-/// Prepares all hosts, sets up m1 and w1 with kubeadm, and lets `apply` add m2 and m3.
 fn grown(prepare: fn(&Host) -> anyhow::Result<()>) -> Masters {
+    let masters = discovered(prepare);
+    grow(&masters);
+    masters
+}
+
+/// Prepares all hosts, sets up m1 and w1 with kubeadm, and writes a cluster file with m2 and m3.
+fn discovered(prepare: fn(&Host) -> anyhow::Result<()>) -> Masters {
     let mut masters = Masters::booted(BedConfig::new(PROGRAM).systemd_hosts(&NODES));
     for name in NODES {
         prepare(masters.host(name)).unwrap();
@@ -49,7 +63,11 @@ fn grown(prepare: fn(&Host) -> anyhow::Result<()>) -> Masters {
     let first = format!("admin@{}", masters.host("m1").address());
     let second = format!("--member=m2={}", masters.host("m2").address());
     let third = format!("--member=m3={}", masters.host("m3").address());
-    masters.run_expecting(0, &["kubeadm", "discover", &first, &second, &third]);
+    masters.run_expecting(0, &["discover", &first, &second, &third]);
+    masters
+}
+
+fn grow(masters: &Masters) {
     let output = masters.run_expecting(0, &["apply", "--yes", "-o", "json"]);
     let result = json(&output.stdout);
     assert_eq!(
@@ -59,7 +77,6 @@ fn grown(prepare: fn(&Host) -> anyhow::Result<()>) -> Masters {
     ensure_keeps_shape("cc048fb/output/apply.json", &result).unwrap();
     masters.wait_healthy();
     ensure_keeps_shape("cc048fb/output/apiserver-status.json", &masters.status()).unwrap();
-    masters
 }
 
 fn assert_all_nodes_report(masters: &Masters, field: &str, start: &str) {

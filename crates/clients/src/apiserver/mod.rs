@@ -21,6 +21,7 @@ mod pages;
 mod pod;
 mod probes;
 mod process;
+mod removals;
 mod repeat;
 mod scheduling;
 
@@ -42,5 +43,6 @@ pub use pages::Pages;
 pub use pod::Pod;
 pub use probes::{ProbeResult, kubernetes_service_addresses, reaches_kubelet, reads_secrets};
 pub use process::{EtcdFlags, ProcessIdentity, RunningApiserver};
+pub use removals::NodeRemoval;
 pub use repeat::with_quick_reads;
 pub use scheduling::{has_stopped_reporting, nodes_that_take, some_nodes_that_take};

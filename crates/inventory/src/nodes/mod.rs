@@ -8,10 +8,11 @@ mod resolved;
 use std::fmt;
 use std::net::SocketAddr;
 
-use etcdha_clients::apiserver::ListedNode;
+use etcdha_clients::apiserver::{ListedNode, NodeRemoval};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeadmApi};
 use etcdha_model::{Endpoint, MemberSpec, NodeName, Role};
 use etcdha_plan::{ApiClient, KUBELET_CONF, KubeProxyEdit, Plan};
+use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::CaCopy;
@@ -79,6 +80,11 @@ pub struct AbsentFacts {
     /// The Node with its name.
     pub listed: Option<ListedNode>,
     pub host: AbsentHost,
+    /// The latest removal of a node of this name.
+    pub removal: Option<NodeRemoval>,
+    /// When the present node is first known to have been in the cluster: the creation of its Node
+    /// or of its kubelet's certificate, whichever was earlier. Each of the two may be renewed.
+    pub joined_at: Option<Timestamp>,
 }
 
 /// The host of such a node.

@@ -6,6 +6,7 @@ use super::config::{EtcdPodConfig, RenderError};
 use super::flag_set::FlagSet;
 use super::mounts::{self, Mount};
 use super::probes::{self, Probes};
+use crate::etcd_declared::SettingsRecord;
 use crate::flags::{command_program, escaped};
 use crate::pod::StaticPod;
 use crate::yaml::{Yaml, write};
@@ -38,7 +39,7 @@ pub fn render(config: &EtcdPodConfig) -> Result<String, RenderError> {
         ),
         ("status", Yaml::Map(Vec::new())),
     ]);
-    Ok(write(&pod))
+    Ok(SettingsRecord::of_rendered(&config.etcd, &flags).added_to(&write(&pod)))
 }
 
 /// The manifest's attempt number; `None` if it has none or `text` is not a pod.

@@ -290,6 +290,22 @@ fn etcd_3_7_gets_the_manifest_of_3_6_and_an_unknown_release_gets_none() {
 }
 
 #[test]
+fn a_manifest_records_its_extra_flags_and_the_defaults_that_they_replace() {
+    let mut config = joining("3.5.16");
+    config.etcd.extra_args = vec![
+        extra("experimental-initial-corrupt-check", "false"),
+        extra("max-wals", "3"),
+    ];
+    let text = render(&config).unwrap();
+    let record = concat!(
+        r#"{"set":{"experimental-initial-corrupt-check":"false","max-wals":"3"},"#,
+        r#""replaced":{"experimental-initial-corrupt-check":"true"}}"#
+    );
+    assert!(text.trim_end().ends_with(record), "{text}");
+    assert!(!render(&joining("3.5.16")).unwrap().contains('#'));
+}
+
+#[test]
 fn a_flag_is_never_written_in_both_spellings() {
     let with = |version: &str, args: &[ExtraArg]| {
         let mut config = joining(version);
@@ -300,7 +316,7 @@ fn a_flag_is_never_written_in_both_spellings() {
     let check = extra("experimental-initial-corrupt-check", "false");
     let old = [interval, check];
     let text = with("3.6.14", &old).unwrap();
-    assert_eq!(text.matches("watch-progress-notify-interval").count(), 1);
+    assert_eq!(text.matches("watch-progress-notify-interval=").count(), 1);
     assert!(text.contains("--experimental-watch-progress-notify-interval=10s"));
     assert!(!text.contains("--feature-gates"), "{text}");
 

@@ -7,6 +7,7 @@ use etcdha_model::{EtcdUrl, Host, replace_word};
 
 use super::EtcdService;
 use crate::EtcdConfig;
+use crate::etcd_declared::{SettingsRecord, declared_for};
 use crate::etcd_pod::FlagSet;
 
 /// The flags that say who a member is.
@@ -77,6 +78,15 @@ impl EtcdService {
         for flag in ["discovery", "discovery-srv"] {
             edited.set(flag, None)?;
         }
+        let record = SettingsRecord::of_service(self).unwrap_or_default();
+        let declared = declared_for(member);
+        let record = record.after(
+            &self.settings()?,
+            &edited.settings()?,
+            &declared,
+            &member.version,
+        );
+        record.add_to_service(self, &mut edited);
         Ok(edited)
     }
 }

@@ -1,6 +1,6 @@
 //! Merges the cluster file's settings into a cluster's own ClusterConfiguration, field by field.
 //!
-//! Invariant: no field is removed, except the whole of `etcd` after a move to another topology.
+//! Invariant: a merge removes no field, except the whole of `etcd` after a move to another topology.
 //! Releases, images, networks and directories stay: they are kubeadm's to change.
 
 use std::net::IpAddr;
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::KubeadmApi;
 use super::component::TRUST_STORES;
+use crate::EtcdSettings;
 use crate::bootstrap::{EXISTING, STATE_FLAG};
 use crate::etcd_flags::supersedes;
 use crate::yaml::{Yaml, parse, to_value, write};
@@ -103,6 +104,25 @@ impl ClusterConfiguration {
         let (mut live, _) = Self::parse(text)?;
         live.set_existing()?;
         (!live.changes.is_empty()).then(|| live.text()).transpose()
+    }
+
+    /// Returns the text without those flags of a local etcd that have these values; `None` if it
+    /// has none of them.
+    ///
+    /// # Errors
+    /// Why it can't be edited.
+    pub fn without_etcd_flags(text: &str, flags: &EtcdSettings) -> Result<Option<String>, String> {
+        let (mut live, _) = Self::parse(text)?;
+        let before = live.document.clone();
+        let stays = |name: &str, value: &Value| flags.get(name).is_none_or(|it| value != it);
+        match live.document.pointer_mut("/etcd/local/extraArgs") {
+            Some(Value::Object(all)) => all.retain(|name, value| stays(name, value)),
+            Some(Value::Array(all)) => {
+                all.retain(|it| stays(it["name"].as_str().unwrap_or_default(), &it["value"]));
+            }
+            _ => {}
+        }
+        (live.document != before).then(|| live.text()).transpose()
     }
 
     /// Without this flag, `kubeadm upgrade` writes a manifest that bootstraps a cluster on an empty

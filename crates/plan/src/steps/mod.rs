@@ -49,6 +49,7 @@ mod place_certificates;
 mod prepare_data_dir;
 mod promote;
 mod pull_image;
+mod record_removal;
 mod reload_service;
 mod remove_dir;
 mod remove_file;
@@ -155,6 +156,7 @@ pub use place_certificates::{PlaceCertificates, ReadyPair};
 pub use prepare_data_dir::PrepareDataDir;
 pub use promote::Promote;
 pub use pull_image::PullImage;
+pub use record_removal::RecordRemoval;
 pub use reload_service::ReloadService;
 pub use remove_dir::RemoveDir;
 pub use remove_file::RemoveFile;
@@ -480,6 +482,8 @@ actions! {
     KubeadmReset(KubeadmReset),
     /// Deletes the Node object of a host that has no kubelet any more.
     DeleteNode(DeleteNode),
+    /// Records in the cluster that an entry with `state: absent` takes effect.
+    RecordRemoval(RecordRemoval),
     /// Deletes the join tokens that a killed run has left.
     DeleteTokens(DeleteTokens),
     /// Waits until a member has a new process that has caught up and commits a write.

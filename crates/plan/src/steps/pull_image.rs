@@ -66,7 +66,8 @@ impl Operation for PullImage {
             Err(StepError::Missing(why)) => Err(StepError::Refused {
                 id: RefusalId::ImageMissing,
                 what: format!("{on} can't get the image {image}\n{why}"),
-                fix: "import it there, or name another with --image of upgrade or downgrade"
+                fix: "import it there, or pass another with --image to etcdha etcd upgrade or \
+                      etcdha etcd downgrade"
                     .to_owned(),
             }),
             pulled => pulled.map(|()| Outcome::Plain),

@@ -2,15 +2,19 @@
 
 use std::path::Path;
 
-use etcdha_inventory::EtcdSetup;
-use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_manifest::etcd_release::{changes, merged, settings_of};
-use etcdha_model::{
-    ClusterSpec, EtcdSpec, EtcdVersion, NodeName, Refusal, RefusalId, counted, without_secret,
+use etcdha_manifest::EtcdSettings;
+use etcdha_manifest::etcd_declared::{
+    DEFAULT_QUOTA, QUOTA_FLAG, SettingsRecord, declared_settings,
 };
-use etcdha_plan::{Action, Plan, Receipt};
+use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_manifest::etcd_release::{changes, merged};
+use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_model::{
+    ClusterSpec, EtcdVersion, NodeName, Refusal, RefusalId, bytes, counted, without_secret,
+};
+use etcdha_plan::{Action, Plan, Receipt, Target, UpdateKubeadmConfig};
 
-use crate::rolling::{Member, MemberEdit, RollingCluster};
+use crate::rolling::{Member, MemberEdit, MemberHost, Rolling, RollingCluster};
 
 const COMMAND: &str = "member restart";
 
@@ -59,61 +63,130 @@ fn has_restarted(receipt: &Receipt, member: &Member) -> bool {
 pub(crate) fn plan_settings(cluster: &RollingCluster, names: &[NodeName]) -> Result<Plan, Refusal> {
     let spec = &cluster.spec;
     let mut rolling = cluster.rolling()?;
+    let (mut edits, mut deleted) = (Vec::new(), EtcdSettings::new());
     for member in cluster.named(names)? {
         let host = member.host()?;
         let release = member
             .listed
             .release()
             .unwrap_or_else(|| spec.etcd.version.clone());
-        let flags = declared_changes(spec, &host.setup, &release)?;
-        if !flags.is_empty() || host.is_outdated {
-            describe(&flags).for_each(|flag| rolling.plan.add_detail(flag));
-            if !flags.is_empty()
-                && cluster.surroundings.apiserver(&member.spec.name).is_some()
-                && host.setup.service.is_none()
-            {
-                rolling.note(
-                    "So that kubeadm upgrade keeps these flags, then run: etcdha config upload",
-                );
-            }
-            let edit = MemberEdit {
-                flags,
-                release: None,
-            };
-            rolling.restart(member.restart(&cluster.options, &edit)?)?;
+        let edit = settings_edit(spec, host, &release)?;
+        let declared = declared_settings(&spec.etcd);
+        let own = record_of(host).deleted(&host.setup.settings, &declared, &release);
+        if own.contains_key(QUOTA_FLAG) {
+            ensure_data_fits(member, &edit.flags)?;
         }
+        deleted.extend(own);
+        edits.push((member, host, edit));
+    }
+    delete_from_kubeadm(&mut rolling, cluster, &deleted);
+    for (member, host, edit) in edits {
+        if edit.flags.is_empty() && !host.is_outdated {
+            continue;
+        }
+        describe(&edit.flags).for_each(|flag| rolling.plan.add_detail(flag));
+        if edit.flags.values().any(Option::is_some)
+            && cluster.surroundings.apiserver(&member.spec.name).is_some()
+            && host.setup.service.is_none()
+        {
+            rolling
+                .note("So that kubeadm upgrade keeps these flags, then run: etcdha config upload");
+        }
+        rolling.restart(member.restart(&cluster.options, &edit)?)?;
     }
     Ok(rolling.finish(COMMAND, "change the etcd settings"))
 }
 
-/// The edits that give a member the declared settings. A flag that the file lacks is never removed.
-pub fn declared_changes(
-    spec: &ClusterSpec,
-    setup: &EtcdSetup,
-    release: &EtcdVersion,
-) -> Result<FlagChanges, Refusal> {
-    let etcd = &spec.etcd;
-    let mut wanted = settings_of(&etcd.extra_args);
-    // A default `snapshotCount` is skipped, because the file may not set it at all.
-    let count = Some(etcd.snapshot_count)
-        .filter(|count| *count != EtcdSpec::for_version(etcd.version.clone()).snapshot_count);
-    for (flag, value) in [
-        ("quota-backend-bytes", etcd.quota_backend_bytes),
-        ("snapshot-count", count),
-    ] {
-        wanted.extend(value.map(|value| (flag.to_owned(), value.to_string())));
+/// A quota that is deleted from the file must not stop all writes.
+fn ensure_data_fits(member: &Member, flags: &FlagChanges) -> Result<(), Refusal> {
+    let earlier = flags
+        .get(QUOTA_FLAG)
+        .and_then(|it| it.as_ref()?.parse().ok());
+    let quota = earlier.filter(|quota| *quota > 0).unwrap_or(DEFAULT_QUOTA);
+    let size = member.listed.status.as_ref().map_or(0, |it| it.db_size);
+    if size < quota {
+        return Ok(());
     }
+    let what = format!(
+        "the cluster file no longer sets a quota, so {} would get one of {}, and its database has {}",
+        member.spec.name,
+        bytes(quota),
+        bytes(size)
+    );
+    let fix = "set etcd.quotaBackendBytes again, or shrink the database first: etcdha etcd defrag";
+    Err(Refusal::new(RefusalId::QuotaTooSmall, what, fix))
+}
+
+/// Otherwise `kubeadm upgrade` would bring the flags back. This comes before the restarts, because
+/// afterwards no member's record names them.
+fn delete_from_kubeadm(rolling: &mut Rolling<'_>, cluster: &RollingCluster, flags: &EtcdSettings) {
+    let kubernetes = &cluster.surroundings.kubernetes;
+    if flags.is_empty() {
+        return;
+    }
+    let config = kubernetes.known().and_then(|view| view.kubeadm.as_ref());
+    let edited = config.map(|it| {
+        (
+            it,
+            ClusterConfiguration::without_etcd_flags(&it.before, flags),
+        )
+    });
+    match edited {
+        None if kubernetes.failure().is_none() => {}
+        Some((_, Ok(None))) => {}
+        Some((config, Ok(Some(after)))) if !cluster.is_full => {
+            let step = UpdateKubeadmConfig {
+                after,
+                what: Some("remove etcd's deleted flags".to_owned()),
+                ..config.clone()
+            };
+            rolling.push(Target::Cluster, Action::UpdateKubeadmConfig(step));
+        }
+        _ => rolling.note(
+            "The ConfigMap kubeadm-config can't be edited now. If it has the deleted flags, remove \
+             them there, or kubeadm upgrade brings them back.",
+        ),
+    }
+}
+
+fn record_of(host: &MemberHost) -> SettingsRecord {
+    let record = match &host.setup.service {
+        Some(service) => SettingsRecord::of_service(service),
+        None => SettingsRecord::read(&host.file.text),
+    };
+    record.unwrap_or_default()
+}
+
+/// Returns the edit that gives a member the declared settings. Of the flags that the file lacks, it
+/// takes back only those that etcdha has set.
+///
+/// # Errors
+/// `flag-unsupported`.
+pub fn settings_edit(
+    spec: &ClusterSpec,
+    host: &MemberHost,
+    release: &EtcdVersion,
+) -> Result<MemberEdit, Refusal> {
+    let (setup, record) = (&host.setup, record_of(host));
+    let declared = declared_settings(&spec.etcd);
+    let kept = record.without_deleted(&setup.settings, &declared, release);
+    let mut wanted = declared.clone();
     // The file names paths on the host, which a pod may have mounted elsewhere.
     wanted.retain(|flag, value| setup.file(flag) != Some(Path::new(value)));
-    let new = merged(&setup.settings, &wanted, release);
-    let new = new.map_err(|why| {
+    let new = merged(&kept, &wanted, release).map_err(|why| {
         Refusal::new(
             RefusalId::FlagUnsupported,
             why,
             "remove it from etcd.extraArgs",
         )
     })?;
-    Ok(changes(&setup.settings, &new))
+    let flags = changes(&setup.settings, &new);
+    Ok(MemberEdit {
+        record: (!flags.is_empty())
+            .then(|| record.after(&setup.settings, &new, &declared, release)),
+        flags,
+        release: None,
+    })
 }
 
 /// One note for each flag.

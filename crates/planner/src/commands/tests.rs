@@ -1,12 +1,15 @@
 //! Tests of single guards and choices of the commands in which members take turns. The simulator's
 //! tests cover whole runs.
 
-use etcdha_examples::{POD, add_apiservers, inventory, name, setup_of, spec_of, view, with_nodes};
+use etcdha_examples::{
+    POD, add_apiservers, inventory, name, run_as_service, setup_of, spec_of, view, with_nodes,
+};
 use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{ExtraArg, NodeName, Refusal, RefusalId};
-use etcdha_plan::{Action, Plan};
+use etcdha_plan::{Action, Plan, UpdateKubeadmConfig};
 
+use crate::simulator::predict;
 use crate::{Options, Request};
 
 /// Bit N of `down` stands for the member N + 1.
@@ -163,4 +166,79 @@ pub(crate) fn planning<R>(cluster_file: &str, request: R) -> crate::Planning<R> 
         wait_seconds: 180,
         request,
     }
+}
+
+fn change_settings(inventory: &Inventory) -> Result<Plan, Refusal> {
+    plan(&Request::ApplySettings { names: Vec::new() }, inventory)
+}
+
+/// Returns a cluster on which etcdha has set a quota of 8 GiB, which is then deleted from the file.
+fn with_deleted_quota(mut inventory: Inventory) -> Inventory {
+    let declare = |inventory: &mut Inventory, quota| {
+        inventory
+            .declared
+            .as_mut()
+            .unwrap()
+            .etcd
+            .quota_backend_bytes = quota;
+    };
+    declare(&mut inventory, Some(8 << 30));
+    let steps = change_settings(&inventory).unwrap().steps;
+    let mut inventory = predict(inventory, &steps);
+    assert!(change_settings(&inventory).unwrap().is_empty());
+    declare(&mut inventory, None);
+    inventory
+}
+
+#[test]
+fn a_setting_that_is_deleted_from_the_file_is_removed() {
+    let mut services = cluster(3, 0);
+    for host in &mut services.hosts[..3] {
+        run_as_service(host, "ETCD_MAX_WALS=3\n");
+    }
+    for start in [cluster(3, 0), services] {
+        let inventory = with_deleted_quota(start.clone());
+        let removal = change_settings(&inventory).unwrap();
+        assert!(
+            removal
+                .notes
+                .contains(&"Removes --quota-backend-bytes".to_owned())
+        );
+        let end = predict(inventory, &removal.steps);
+        let settings = |it: &Inventory| it.hosts[2].setup.known().unwrap().settings.clone();
+        assert_eq!(settings(&end), settings(&start));
+        assert!(change_settings(&end).unwrap().is_empty());
+    }
+}
+
+#[test]
+fn a_deleted_setting_also_leaves_the_configuration_of_kubeadm() {
+    let mut inventory = with_deleted_quota(cluster(3, 0));
+    let text = "apiVersion: kubeadm.k8s.io/v1beta3\nkind: ClusterConfiguration\netcd:\n  local:\n    \
+                extraArgs: {quota-backend-bytes: '8589934592', max-wals: '3'}\n";
+    let api = crate::commands::apply::tests::stock().api;
+    inventory.kubernetes = with_nodes(Vec::new());
+    inventory.kubernetes.known_mut().unwrap().kubeadm = Some(UpdateKubeadmConfig {
+        url: api.url,
+        credentials: api.credentials,
+        before: text.to_owned(),
+        after: text.to_owned(),
+        what: None,
+    });
+    let plan = change_settings(&inventory).unwrap();
+    let Action::UpdateKubeadmConfig(update) = &plan.steps[0].action else {
+        panic!("{plan:?}");
+    };
+    assert!(update.after.contains("max-wals") && !update.after.contains("quota"));
+}
+
+#[test]
+fn a_quota_that_the_database_needs_is_not_removed() {
+    let mut inventory = with_deleted_quota(cluster(3, 0));
+    let member = &mut inventory.etcd.known_mut().unwrap().members[1];
+    member.status.as_mut().unwrap().db_size = 3 << 30;
+    assert_eq!(
+        change_settings(&inventory).unwrap_err().id,
+        RefusalId::QuotaTooSmall
+    );
 }

@@ -1,6 +1,7 @@
 //! Turns a change of a member's flags or release into the files to write.
 
 use etcdha_manifest::another_attempt;
+use etcdha_manifest::etcd_declared::SettingsRecord;
 use etcdha_manifest::etcd_edit::{FlagChanges, pod_with, pod_with_image};
 use etcdha_model::EtcdVersion;
 use etcdha_plan::WriteFile;
@@ -13,6 +14,8 @@ pub struct MemberEdit {
     pub flags: FlagChanges,
     /// Another release, with its image or the path of its program.
     pub release: Option<(EtcdVersion, String)>,
+    /// The new record of the flags that come from the cluster file.
+    pub record: Option<SettingsRecord>,
 }
 
 impl MemberEdit {
@@ -31,6 +34,9 @@ impl MemberEdit {
         if let Some((_, program)) = &self.release {
             edited.set_program(program)?;
         }
+        if let Some(record) = &self.record {
+            record.add_to_service(service, &mut edited);
+        }
         let changed = service
             .files()
             .zip(edited.files())
@@ -48,7 +54,8 @@ impl MemberEdit {
             text = pod_with_image(&text, image, release)?;
         }
         if text != old {
-            return Ok(text);
+            let recorded = self.record.as_ref().map(|record| record.added_to(&text));
+            return Ok(recorded.unwrap_or(text));
         }
         // Only another manifest makes a new pod. The step uses the next number to stop the old one.
         another_attempt(old)

@@ -15,7 +15,7 @@ use crate::guards::next_start::ensure_restart_keeps_members;
 use crate::request::abandon_first;
 
 /// With fewer voters than this, the others are no majority while one has its turn.
-pub(super) const VOTERS_FOR_A_TURN: usize = 3;
+pub(crate) const VOTERS_FOR_A_TURN: usize = 3;
 
 /// The note of a plan whose pause the operator has yet to accept.
 const UNAVOIDABLE_PAUSE: &str = "A single master or member can't avoid a pause. To accept it \

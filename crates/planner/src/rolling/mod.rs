@@ -17,7 +17,7 @@ use etcdha_model::{ClusterSpec, MemberId, Refusal};
 
 pub use cluster::{Member, MemberHost, RollingCluster};
 pub use edit::MemberEdit;
-pub(crate) use guards::ensure_one_manifest;
+pub(crate) use guards::{VOTERS_FOR_A_TURN, ensure_one_manifest};
 pub use guards::{member_unhealthy, needs_consent_to_pause};
 pub use restart::Restart;
 pub(crate) use restart::start_with_release;

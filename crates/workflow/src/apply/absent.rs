@@ -3,7 +3,7 @@
 //! Invariant: a host is reset only if it is seen to be that node of this cluster. An entry may stay
 //! in the file for years, while its address goes to another machine.
 
-use etcdha_clients::apiserver::ListedNode;
+use etcdha_clients::apiserver::{ApiAccess, ApiError, ListedNode, NodeRemoval};
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_inventory::matching::is_node_of;
@@ -45,11 +45,38 @@ pub(super) fn observe(
     } else {
         AbsentHost::Unavailable
     };
+    let has_joined = matches!(host, AbsentHost::Joined { .. });
+    let certified_at = has_joined.then(|| kubelet::certified_at(&spec.node(member)));
     Ok(AbsentFacts {
         member: member.clone(),
         listed: own.cloned(),
         host,
+        removal: None,
+        joined_at: certified_at.flatten(),
     })
+}
+
+/// Adds the earlier removals, and the age of the Nodes that have such a name now.
+pub(super) async fn add_removals(
+    access: &ApiAccess,
+    absent: &mut [AbsentFacts],
+) -> Result<(), ApiError> {
+    if absent.is_empty() {
+        return Ok(());
+    }
+    let removals = NodeRemoval::read_all(access).await?;
+    for node in absent {
+        node.removal = removals.get(node.member.name.as_str()).copied();
+        let Some(listed) = node.listed.as_ref().filter(|_| node.removal.is_some()) else {
+            continue;
+        };
+        let path = format!("/api/v1/nodes/{}", listed.name);
+        let object = access.object(&path).await?.unwrap_or_default();
+        let created_at = object["metadata"]["creationTimestamp"].as_str();
+        let created_at = created_at.and_then(|text| text.parse().ok());
+        node.joined_at = node.joined_at.into_iter().chain(created_at).min();
+    }
+    Ok(())
 }
 
 /// Returns the name of the host's Node, if the host is known to be the member's: the operator has

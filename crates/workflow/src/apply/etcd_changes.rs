@@ -1,20 +1,29 @@
 //! Collects the facts for the last phases of `apply`, in which members restart in turn.
 
+use std::time::Duration;
+
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Part;
 use etcdha_model::{Refusal, RefusalId};
 use etcdha_plan::Plan;
-use etcdha_planner::Request;
 use etcdha_planner::commands::apply::etcd_changes::{
-    EtcdChange, SETTINGS_TITLE, announcement, differing, settings_difference, upgrade_to,
+    EtcdChange, SETTINGS_TITLE, announcement, differing, settings_difference, upgrade_announcement,
+    upgrade_to,
 };
 use etcdha_planner::commands::release::is_repair;
+use etcdha_planner::{Request, commands};
+use tokio::time::{Instant, sleep};
 
 use super::ApplyRequest;
 use crate::ObserveError;
 use crate::collect::{Purpose, Sources, collect};
 use crate::maintenance::{self, RollingRequest};
 use crate::member::expected::Expected;
+
+/// How long the Nodes that have just joined get to become ready.
+const NODES_READY: Duration = Duration::from_secs(120);
+
+const INTERVAL: Duration = Duration::from_secs(1);
 
 impl ApplyRequest {
     pub(super) fn rolling(&self) -> RollingRequest {
@@ -29,33 +38,71 @@ impl ApplyRequest {
     }
 }
 
-/// Turns can't be predicted for members that have yet to join or to be upgraded. The plan then has a
-/// phase without steps.
+/// Turns can't be predicted after a change of members or an upgrade. The plan then has a phase
+/// without steps.
 pub(super) async fn plan(
     change: EtcdChange,
     request: &ApplyRequest,
     access: &ClusterAccess,
     expected: &mut Expected,
 ) -> Result<Plan, ObserveError> {
-    let rolling = request.rolling();
-    if change == EtcdChange::Release {
-        let etcd = &request.spec.etcd;
-        let upgrade = Request::ChangeRelease(upgrade_to(etcd));
-        let mut plan = maintenance::plan(&upgrade, &rolling, Some(&request.file), access).await?;
-        if is_repair(&plan) {
-            // The turns of the other members could only be planned after this phase.
-            let what = "members are down because of their etcd release";
-            let fix = format!(
-                "first bring them back: etcdha etcd upgrade --to {}",
-                etcd.version
-            );
-            return Err(Refusal::new(RefusalId::VersionMismatch, what, fix).into());
+    let is_prediction = expected.nodes_to_join.is_some();
+    let begin = Instant::now();
+    loop {
+        let planned = match change {
+            EtcdChange::Release => Box::pin(upgrade(request, access, expected)).await,
+            EtcdChange::Settings => Box::pin(settings(request, access, expected)).await,
+        };
+        // A new master is NotReady until the network plugin has started there.
+        let may_pass = matches!(&planned, Err(ObserveError::Refused(refusal))
+            if refusal.id == RefusalId::NodeAboutToFail);
+        if is_prediction || !may_pass || begin.elapsed() > NODES_READY {
+            return planned;
         }
-        expected.is_upgraded = !plan.is_empty();
-        plan.differences
-            .push(format!("etcd runs release {}.", etcd.version));
-        return Ok(plan);
+        sleep(INTERVAL).await;
     }
+}
+
+async fn upgrade(
+    request: &ApplyRequest,
+    access: &ClusterAccess,
+    expected: &mut Expected,
+) -> Result<Plan, ObserveError> {
+    let (rolling, etcd) = (request.rolling(), &request.spec.etcd);
+    let target = upgrade_to(etcd);
+    let upgrade = Request::ChangeRelease(target.clone());
+    let mut plan = if expected.changes_members() {
+        let sources = Sources {
+            cluster_file: Some(&request.file),
+            program: target.binary.as_deref(),
+            ..Sources::new(expected.purpose(), Some(&request.spec), access)
+        };
+        let inventory = collect(sources, &commands::needs(&upgrade)).with_etcd()?;
+        upgrade_announcement(&inventory, &target, &rolling.options(), &expected.steps)?
+    } else {
+        maintenance::plan(&upgrade, &rolling, Some(&request.file), access).await?
+    };
+    if is_repair(&plan) {
+        // The turns of the other members could only be planned after this phase.
+        let what = "members are down because of their etcd release";
+        let fix = format!(
+            "first bring them back: etcdha etcd upgrade --to {}",
+            etcd.version
+        );
+        return Err(Refusal::new(RefusalId::VersionMismatch, what, fix).into());
+    }
+    expected.is_upgraded = !plan.is_empty();
+    plan.differences
+        .push(format!("etcd runs release {}.", etcd.version));
+    Ok(plan)
+}
+
+async fn settings(
+    request: &ApplyRequest,
+    access: &ClusterAccess,
+    expected: &Expected,
+) -> Result<Plan, ObserveError> {
+    let rolling = request.rolling();
     let sources = Sources::new(Purpose::Change, Some(&request.spec), access);
     let inventory = collect(sources, &[Part::Etcd, Part::Setups, Part::StartFiles]).with_etcd()?;
     let members = differing(&inventory)?;

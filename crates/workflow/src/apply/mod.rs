@@ -35,7 +35,7 @@ use create::Creation;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Part;
 use etcdha_inventory::{Fact, Inventory};
-use etcdha_model::{Topology, counted};
+use etcdha_model::{NodeName, Topology, counted};
 use etcdha_plan::{Context, Events, Plan, Receipt, WriteFile};
 use etcdha_planner::Planning;
 use etcdha_planner::commands::apply as planner;
@@ -57,7 +57,7 @@ use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
 
 pub use inputs::read_inputs;
-pub use verify::{dependents, verify};
+pub use verify::{Verdict, dependents, verify};
 
 /// The parameters of `apply`.
 #[derive(Clone, Debug)]
@@ -83,6 +83,8 @@ pub struct ApplyRequest {
     /// True if the operator has just named the absent nodes, as with `reset`. Their hosts are then
     /// known to be theirs, whatever their Nodes are called.
     pub are_absent_named: bool,
+    /// The absent nodes that leave even if they have joined after an earlier removal.
+    pub remove_again: Vec<NodeName>,
     /// True if the operator reads the plan before anything is applied.
     pub is_reviewed: bool,
     /// True if an interrupted run is continued, whose last steps may still be taking effect.
@@ -209,6 +211,7 @@ async fn plan_change(
         maintenance::observe(&request.rolling(), &request.etcd()?).await?;
     }
     let mut facts = Box::pin(observe::observe(&request)).await?;
+    planner::absent::ensure_no_later_node(&facts, &request.remove_again)?;
     let mut notes = planner::preflight::check(&request.spec, &facts, &skipped)?;
     let mut inventory = Box::pin(check_hosts::survey(&request, &facts, Servers::Declared)).await?;
     notes.extend(planner::hosts::check(&request.planning(), &inventory)?);
@@ -223,9 +226,10 @@ async fn plan_change(
         add: request.add.request.clone(),
         is_new,
         was_restarting: was_restarting(&request.add),
+        remove_again: request.remove_again.clone(),
     };
     let options = request.rolling().options();
-    let (phases, more_notes) = order::of_apply(&ordering, &options, &inventory)?;
+    let phases = order::of_apply(&ordering, &options, &inventory)?;
     let mut postponed = Vec::new();
     if ordering.add.existing.no_restart {
         let is_repoint_due = Box::pin(is_repoint_due(&request, &access)).await?;
@@ -233,10 +237,7 @@ async fn plan_change(
             planner::etcd_changes::postponed(&ordering, &options, &inventory, is_repoint_due)?;
     }
     let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), inventory, &access).await?;
-    change
-        .plan
-        .notes
-        .splice(0..0, notes.into_iter().chain(more_notes));
+    change.plan.notes.splice(0..0, notes);
     change.plan.postponed = postponed;
     change.plan.differences.extend(differences);
     Ok(change)

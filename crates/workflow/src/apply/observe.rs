@@ -77,7 +77,9 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
     let absent = parallel_map(&spec.absent, |member| {
         absent::observe(request, member, &other_nodes, ca.as_deref())
     });
-    let absent = absent.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let mut absent = absent.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let added = Box::pin(absent::add_removals(&access, &mut absent)).await;
+    added.map_err(|error| no_apiserver(&[error.to_string()]))?;
     other_nodes.retain(|it| absent.iter().all(|node| node.listed.as_ref() != Some(it)));
     Ok(ClusterNodes {
         absent,

@@ -1,9 +1,11 @@
 //! Asks at the end of `apply` whether any one master may die.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError};
-use etcdha_inventory::Part;
+use etcdha_clients::etcd::{ClusterAccess, ClusterError, MemberView};
+use etcdha_inventory::{Inventory, Part};
+use etcdha_model::counted;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::examine::control_plane::{ControlPlaneStatus, evaluate};
 use etcdha_planner::examine::status::ClusterStatus;
@@ -24,8 +26,32 @@ const CONFIRM: Duration = Duration::from_secs(3);
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Evaluates the control plane as `status` does; `None` if it has no apiserver. A member or an
-/// apiserver that is down is a problem even if the others would outlive another failure.
+/// The state in which `apply` leaves the cluster.
+pub struct Verdict {
+    /// A sentence on the members and apiservers that were seen to work.
+    pub summary: String,
+    /// It is `None` if the cluster has no apiserver.
+    pub control_plane: Option<ControlPlaneStatus>,
+}
+
+fn summary(name: &str, inventory: &Inventory) -> String {
+    let view = inventory.etcd.known();
+    let members = view.map_or(&[][..], |view| &view.members);
+    let releases: BTreeSet<_> = members.iter().filter_map(MemberView::release).collect();
+    let releases = Vec::from_iter(releases.iter().map(|release| format!(" {release}")));
+    let apiservers = inventory.apiserver_rows();
+    format!(
+        "Cluster {name} runs etcd{}, with {} of {} healthy and {} of {} ready.",
+        releases.join(" and"),
+        members.iter().filter(|member| member.is_healthy()).count(),
+        counted(members.len(), "member"),
+        apiservers.iter().filter(|row| row.ready.is_ok()).count(),
+        counted(apiservers.len(), "apiserver"),
+    )
+}
+
+/// Evaluates the control plane as `status` does. A member or an apiserver that is down is a problem
+/// even if the others would outlive another failure.
 ///
 /// # Errors
 /// No member of etcd answers.
@@ -34,7 +60,7 @@ pub async fn verify(
     access: &ClusterAccess,
     run: &Run,
     has_changed: bool,
-) -> Result<Option<ControlPlaneStatus>, ClusterError> {
+) -> Result<Verdict, ClusterError> {
     let begin = Instant::now();
     let sources = Sources {
         run: Some(run),
@@ -53,9 +79,13 @@ pub async fn verify(
     let timeout = if may_settle { SETTLE } else { CONFIRM };
     loop {
         let inventory = collect(sources, &parts).with_etcd()?;
+        let verdict = |control_plane| Verdict {
+            summary: summary(&spec.name, &inventory),
+            control_plane,
+        };
         let facts = inventory.control_plane.known();
         let Some((etcd, facts)) = ClusterStatus::of(&inventory).zip(facts) else {
-            return Ok(None);
+            return Ok(verdict(None));
         };
         let mut status = evaluate(spec, &etcd, facts);
         let members = etcd
@@ -81,7 +111,7 @@ pub async fn verify(
         }
         let is_settled = status.problems.is_empty() && !status.has_unanswered;
         if is_settled || begin.elapsed() > timeout {
-            return Ok(Some(status));
+            return Ok(verdict(Some(status)));
         }
         sleep(INTERVAL).await;
     }
@@ -103,4 +133,22 @@ pub async fn dependents(spec: &Cluster, timeout: Duration) -> Vec<String> {
             "the settings of DaemonSets and Deployments were not checked: {why}"
         )]
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_examples::{POD, add_apiservers, inventory, spec_of, view};
+
+    use super::*;
+
+    #[test]
+    fn the_summary_counts_only_what_was_seen_to_work() {
+        let mut found = inventory(&spec_of(3), view(&[(1, true), (2, false), (3, true)]), POD);
+        add_apiservers(&mut found, 3);
+        found.apiservers.known_mut().unwrap()[1].ready = Err("it is down".to_owned());
+        assert_eq!(
+            summary("prod", &found),
+            "Cluster prod runs etcd 3.5.16, with 2 of 3 members healthy and 2 of 3 apiservers ready."
+        );
+    }
 }

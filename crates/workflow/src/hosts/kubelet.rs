@@ -15,8 +15,13 @@ use etcdha_model::systemd::Service;
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::{CredentialFiles, KUBELET_CONF};
 use etcdha_planner::commands::apply::kubelet::{BYPASS_DROP_IN, ENVIRONMENT_DROP_IN};
+use jiff::{SignedDuration, Timestamp};
 
 use crate::hosts::files::{environment_of, removal};
+
+/// A certificate from the controller manager is valid from this long before it was signed
+/// (`Backdate` in Kubernetes' `pkg/controller/certificates/signer/signer.go`).
+const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
 
 pub(crate) fn observe(node: &Node) -> Result<KubeletFacts, FileError> {
     let mut processes = node.processes("kubelet")?;
@@ -91,13 +96,26 @@ pub(crate) fn drop_in_removals(node: &Node) -> Result<Vec<etcdha_plan::Action>, 
 /// A Node's name need not be the host's or the member's, and its address may be that of another
 /// interface. The certificate is what the API itself goes by.
 fn certified_name(node: &Node) -> Option<String> {
+    let subject = first_certificate(&client_certificate(node)?)
+        .ok()?
+        .subject
+        .text;
+    let mut parts = subject.split(',');
+    let name = parts.find_map(|part| part.trim().strip_prefix("CN=system:node:"))?;
+    Some(name.to_owned())
+}
+
+/// Returns when the kubelet's client certificate was signed.
+pub(crate) fn certified_at(node: &Node) -> Option<Timestamp> {
+    let certificate = first_certificate(&client_certificate(node)?).ok()?;
+    certificate.not_before.checked_add(BACKDATE).ok()
+}
+
+fn client_certificate(node: &Node) -> Option<Vec<u8>> {
     let kubeconfig = CredentialFiles::Kubeconfig {
         on: node.name.to_string(),
         path: KUBELET_CONF.into(),
     };
     let (pem, _) = kubeconfig.load(std::slice::from_ref(node)).ok()?.identity?;
-    let subject = first_certificate(&pem).ok()?.subject.text;
-    let mut parts = subject.split(',');
-    let name = parts.find_map(|part| part.trim().strip_prefix("CN=system:node:"))?;
-    Some(name.to_owned())
+    Some(pem)
 }

@@ -30,7 +30,7 @@ impl Expected {
     }
 
     /// An earlier phase may stop a second cluster, which then is no reason to refuse a later one.
-    pub(super) fn purpose(&self) -> Purpose {
+    pub(crate) fn purpose(&self) -> Purpose {
         if self.changes_members() {
             Purpose::Removal
         } else {

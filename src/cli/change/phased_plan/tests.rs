@@ -110,6 +110,7 @@ fn change(workers: usize) -> Plan {
             title: "restart etcd".into(),
             steps: 0..0,
             restarts: vec!["m1".parse().unwrap()],
+            changes_release: false,
         }],
         ..Plan::default()
     });

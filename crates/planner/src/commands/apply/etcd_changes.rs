@@ -8,12 +8,12 @@ use etcdha_inventory::matching::is_listed_as;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::image_of;
 use etcdha_model::{EtcdSpec, NodeName, Refusal, RefusalId, Topology};
-use etcdha_plan::{Plan, PlanPhase};
+use etcdha_plan::{Plan, PlanPhase, Step};
 
 use super::order::OrderRequest;
 use crate::commands::add::is_restart_due;
 use crate::commands::release;
-use crate::commands::restart::{declared_changes, describe};
+use crate::commands::restart::{describe, settings_edit};
 use crate::guards::known::{require_cluster, require_host};
 use crate::guards::releases::releases;
 use crate::rolling::MemberHost;
@@ -74,14 +74,14 @@ pub fn postponed(
             restarts.push(format!("of the members with etcd {}", spec.etcd.version));
         }
         Ok(Some(EtcdChange::Settings)) | Err(_) => {
-            restarts.push("of the members that lack etcd settings of the file".to_owned());
+            restarts.push("of the members whose etcd settings differ from the file".to_owned());
         }
     }
     let sentence = |restart: String| format!("--no-restart postpones the restart {restart}.");
     Ok(restarts.into_iter().map(sentence).collect())
 }
 
-/// Returns the members that answer, can be restarted, and lack a declared setting, each with its edits.
+/// Returns the members that answer, can be restarted, and need other settings, each with its edits.
 ///
 /// # Errors
 /// A member's files can't be read, or the file has a setting that no member may get.
@@ -101,7 +101,7 @@ pub fn differing(inventory: &Inventory) -> Result<Vec<(NodeName, FlagChanges)>, 
             Err(_) => continue,
         };
         let release = release.max(spec.etcd.version.clone());
-        let flags = declared_changes(spec, &host.setup, &release)?;
+        let flags = settings_edit(spec, &host, &release)?.flags;
         if !flags.is_empty() {
             found.push((member.name.clone(), flags));
         }
@@ -121,6 +121,30 @@ pub fn upgrade_to(etcd: &EtcdSpec) -> ReleaseRequest {
     }
 }
 
+/// Announces the upgrade that follows the changes of members in `earlier`. Its steps can't be
+/// predicted, but the members that stay can be checked.
+///
+/// # Errors
+/// The upgrade would be refused.
+pub fn upgrade_announcement(
+    inventory: &Inventory,
+    request: &ReleaseRequest,
+    options: &Options,
+    earlier: &[Step],
+) -> Result<Plan, Refusal> {
+    let restarts = release::check_ahead(inventory, request, options, earlier)?;
+    let phase = PlanPhase {
+        title: format!("upgrade etcd to {}", request.to),
+        steps: 0..0,
+        changes_release: !restarts.is_empty(),
+        restarts,
+    };
+    Ok(Plan {
+        phases: vec![phase],
+        ..Plan::default()
+    })
+}
+
 /// Announces restarts for other settings, whose steps can't be predicted.
 pub fn announcement(members: &[(NodeName, FlagChanges)]) -> Plan {
     let mut plan = Plan::default();
@@ -131,6 +155,7 @@ pub fn announcement(members: &[(NodeName, FlagChanges)]) -> Plan {
         title: SETTINGS_TITLE.to_owned(),
         steps: 0..0,
         restarts: members.iter().map(|(name, _)| name.clone()).collect(),
+        changes_release: false,
     });
     plan.differences.extend(settings_difference(members));
     for (_, flags) in members {
@@ -140,8 +165,17 @@ pub fn announcement(members: &[(NodeName, FlagChanges)]) -> Plan {
 }
 
 pub fn settings_difference(members: &[(NodeName, FlagChanges)]) -> Option<String> {
-    let flags = members.iter().flat_map(|(_, flags)| flags);
-    let flags: BTreeSet<_> = flags.map(|(flag, _)| format!("--{flag}")).collect();
-    let flags = Vec::from_iter(flags).join(", ");
-    (!flags.is_empty()).then(|| format!("etcd runs with the file's {flags}."))
+    let names = |is_set: bool| {
+        let flags = members.iter().flat_map(|(_, flags)| flags);
+        let flags = flags.filter(|(_, value)| value.is_some() == is_set);
+        let flags: BTreeSet<_> = flags.map(|(flag, _)| format!("--{flag}")).collect();
+        (!flags.is_empty()).then(|| Vec::from_iter(flags).join(", "))
+    };
+    match (names(true), names(false)) {
+        (Some(set), Some(removed)) => Some(format!(
+            "etcd runs with new values for {set}, and without {removed}."
+        )),
+        (Some(set), None) => Some(format!("etcd runs with new values for {set}.")),
+        (None, removed) => removed.map(|removed| format!("etcd runs without {removed}.")),
+    }
 }

@@ -26,6 +26,8 @@ fn violation(rule: Rule, number: u64) -> Finding {
 fn check(change: fn(&mut ClusterNodes, &mut NodeChecks)) -> Result<Vec<String>, RefusalId> {
     let mut facts = stock();
     facts.absent.push(AbsentFacts {
+        removal: None,
+        joined_at: None,
         member: MemberSpec::new(name(4), "10.0.0.14".parse().unwrap(), Topology::Stacked),
         listed: Some(listed("m4", true)),
         host: AbsentHost::Joined { has_etcd: true },

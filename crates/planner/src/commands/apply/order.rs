@@ -1,14 +1,14 @@
 //! The phases of `apply` and `reset`, in the order that ARCHITECTURE.md explains.
 
 use etcdha_inventory::etcd::{ClusterView, MemberView};
-use etcdha_inventory::matching::{MatchBy, is_listed_as};
+use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes, NodeFacts};
 use etcdha_inventory::{Inventory, Part};
-use etcdha_model::{ClusterSpec, MemberSpec, Refusal, Topology};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, Topology};
 
-use super::clients;
 use super::etcd_changes::{self, EtcdChange};
 use super::stage::{HostStage, Stage};
+use super::{absent, clients};
 use crate::Options;
 use crate::commands::add::is_restart_due;
 use crate::guards::health::ensure_user_is_accepted;
@@ -44,18 +44,20 @@ pub struct OrderRequest {
     pub is_new: bool,
     /// True if the last run was killed while it restarted a member that could bootstrap a cluster.
     pub was_restarting: bool,
+    /// The absent nodes that leave even if they have joined after an earlier removal.
+    pub remove_again: Vec<NodeName>,
 }
 
-/// Returns the phases of `apply`, and notes for its plan. Dead members leave before new ones join, and
-/// healthy ones after.
+/// Returns the phases of `apply`. Dead members leave before new ones join, and healthy ones after.
 ///
 /// # Errors
-/// etcd does not accept the user, or a member's settings can't be compared with the file.
+/// etcd does not accept the user, an absent node has joined after its removal, or a member's
+/// settings can't be compared with the file.
 pub fn of_apply(
     request: &OrderRequest,
     options: &Options,
     inventory: &Inventory,
-) -> Result<(Vec<Work>, Vec<String>), Refusal> {
+) -> Result<Vec<Work>, Refusal> {
     let (spec, facts) = require_nodes(inventory)?;
     let (_, view) = require_cluster(inventory)?;
     ensure_user_is_accepted(view)?;
@@ -67,8 +69,10 @@ pub fn of_apply(
             Work::Hosts(HostStage::Prepare),
         ]);
     }
+    phases.push(Work::Hosts(HostStage::Declare));
+    let leaving = absent::taking_effect(spec, facts, view, &request.remove_again)?;
+    phases.extend((!leaving.is_empty()).then_some(Work::Nodes(Stage::RecordRemovals(leaving))));
     phases.extend([
-        Work::Hosts(HostStage::Declare),
         Work::Nodes(Stage::DeleteNodes),
         Work::Hosts(HostStage::Configure),
         Work::Hosts(HostStage::BypassProxy),
@@ -92,19 +96,14 @@ pub fn of_apply(
     phases.push(Work::Nodes(Stage::RestoreApiservers));
     phases.extend(healthy);
     if request.add.existing.no_restart {
-        return Ok((phases, Vec::new()));
+        return Ok(phases);
     }
     let changes = etcd_changes::due(inventory, options)?;
-    let changes_members = request.is_new
-        || phases
-            .iter()
-            .any(|work| matches!(work, Work::Add(_) | Work::Remove { .. }));
-    if changes_members && changes.contains(&EtcdChange::Release) {
-        let note = "Members change first. For the newer etcd.version, run etcdha apply again.";
-        return Ok((phases, vec![note.to_owned()]));
+    // The plan that creates a cluster has announced neither an upgrade nor its snapshot.
+    if !(request.is_new && changes.contains(&EtcdChange::Release)) {
+        phases.extend(changes.into_iter().map(Work::Turns));
     }
-    phases.extend(changes.into_iter().map(Work::Turns));
-    Ok((phases, Vec::new()))
+    Ok(phases)
 }
 
 /// Returns the phases by which the absent nodes leave, and nothing else.
@@ -130,8 +129,7 @@ fn departures(
     // They leave one at a time, because a master that is cordoned counts as about to fail.
     for absent in &facts.absent {
         let name = &absent.member.name;
-        // Its address may be another member's by now, so the name counts too.
-        let listed = MatchBy::PeerUrlAndName.find(spec, &absent.member, &view.members);
+        let listed = absent::member_of(spec, absent, view);
         let has_etcd = absent.host == AbsentHost::Joined { has_etcd: true };
         if absent.has_joined() {
             phases.push(Work::Nodes(Stage::Drain(name.clone())));

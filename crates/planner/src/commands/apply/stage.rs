@@ -3,7 +3,7 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::ClusterNodes;
-use etcdha_model::{NodeName, Refusal};
+use etcdha_model::{MemberId, NodeName, Refusal};
 use etcdha_plan::{Plan, SetDrained, Step};
 
 use super::{absent, addons, clients, join, kube_proxy};
@@ -14,6 +14,8 @@ use crate::request::NodesRequest;
 /// A phase that is planned from the nodes alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
+    /// Records that the entries of these absent nodes take effect, each with the node's member.
+    RecordRemovals(Vec<(NodeName, Option<MemberId>)>),
     /// Deletes the Nodes of absent hosts that are gone.
     DeleteNodes,
     /// Runs kubeadm's checks on the new masters, and pulls their images.
@@ -68,6 +70,10 @@ impl Stage {
     ) -> Result<Plan, Refusal> {
         let (spec, facts) = require_nodes(inventory)?;
         let (headline, plan) = match self {
+            Self::RecordRemovals(entries) => (
+                "record which nodes leave",
+                of_steps(absent::record(facts, entries)),
+            ),
             Self::DeleteNodes => ("delete old Nodes", of_steps(absent::delete_nodes(facts))),
             Self::Preflight => (
                 "check the new masters",

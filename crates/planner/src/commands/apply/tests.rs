@@ -356,6 +356,8 @@ fn the_node_of_an_absent_host_is_deleted_only_if_its_kubelet_is_gone() {
         let mut facts = finished();
         let node = facts.nodes.remove(3);
         facts.absent.push(AbsentFacts {
+            removal: None,
+            joined_at: None,
             member: node.member,
             listed: node.listed.map(|listed| ListedNode { is_ready, ..listed }),
             host,

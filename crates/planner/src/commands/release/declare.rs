@@ -24,14 +24,24 @@ fn source<'f>(cluster: &RollingCluster, facts: &'f Facts, of_pod: bool) -> Optio
     (of_pod || sources.all(|other| other == first)).then_some(first)
 }
 
-pub(super) fn kubeadm(
-    rolling: &mut Rolling<'_>,
+/// Refuses a release that kubeadm's configuration or the cluster file can't be given.
+pub(super) fn check(
     request: &ReleaseRequest,
     cluster: &RollingCluster,
     facts: &Facts,
 ) -> Result<(), Refusal> {
+    edited_config(request, cluster, facts)?;
+    edited_file(request, cluster, facts).map(drop)
+}
+
+/// Returns kubeadm's configuration with the release, and the step that stores it, if it changes.
+fn edited_config(
+    request: &ReleaseRequest,
+    cluster: &RollingCluster,
+    facts: &Facts,
+) -> Result<Option<(ClusterConfiguration, UpdateKubeadmConfig)>, Refusal> {
     let Some((config, image)) = facts.kubeadm.as_ref().zip(source(cluster, facts, true)) else {
-        return Ok(());
+        return Ok(None);
     };
     let refuse = |why: String| {
         let what = format!("kubeadm's next join or upgrade would fail with {image}: {why}");
@@ -43,14 +53,28 @@ pub(super) fn kubeadm(
     };
     let (mut live, _) = ClusterConfiguration::parse(&config.before).map_err(refuse)?;
     if live.is_external() {
-        return Ok(());
+        return Ok(None);
     }
     let after = live
         .with_etcd(image, &request.to, request.is_downgrade)
         .map_err(refuse)?;
-    if live.changes.is_empty() {
+    let step = UpdateKubeadmConfig {
+        after,
+        what: Some("set etcd's release".to_owned()),
+        ..config.clone()
+    };
+    Ok((!live.changes.is_empty()).then_some((live, step)))
+}
+
+pub(super) fn kubeadm(
+    rolling: &mut Rolling<'_>,
+    request: &ReleaseRequest,
+    cluster: &RollingCluster,
+    facts: &Facts,
+) -> Result<(), Refusal> {
+    let Some((live, step)) = edited_config(request, cluster, facts)? else {
         return Ok(());
-    }
+    };
     if cluster.is_full {
         rolling.note(
             "kubeadm-config can't be written while NOSPACE is raised. Run this again afterwards.",
@@ -63,11 +87,6 @@ pub(super) fn kubeadm(
     live.skipped
         .iter()
         .for_each(|note| rolling.note(without_secret(note)));
-    let step = UpdateKubeadmConfig {
-        after,
-        what: Some("set etcd's release".to_owned()),
-        ..config.clone()
-    };
     rolling.push(Target::Cluster, Action::UpdateKubeadmConfig(step));
     Ok(())
 }
@@ -78,6 +97,18 @@ pub(super) fn cluster_file(
     cluster: &RollingCluster,
     facts: &Facts,
 ) -> Result<(), Refusal> {
+    if let Some(write) = edited_file(request, cluster, facts)? {
+        rolling.push(Target::Operator, Action::WriteFile(write));
+    }
+    Ok(())
+}
+
+/// Returns the step that puts the release into the cluster file, unless it is there.
+fn edited_file(
+    request: &ReleaseRequest,
+    cluster: &RollingCluster,
+    facts: &Facts,
+) -> Result<Option<WriteFile>, Refusal> {
     let file = &facts.cluster_file;
     let to = &request.to;
     let text = edited(
@@ -95,14 +126,11 @@ pub(super) fn cluster_file(
              release lacks",
         )
     })?;
-    if text != file.text {
-        facts.may_edit.clone()?;
-        rolling.push(
-            Target::Operator,
-            Action::WriteFile(WriteFile::replacing(file, text)),
-        );
+    if text == file.text {
+        return Ok(None);
     }
-    Ok(())
+    facts.may_edit.clone()?;
+    Ok(Some(WriteFile::replacing(file, text)))
 }
 
 /// The result is parsed again, and must differ in nothing else.

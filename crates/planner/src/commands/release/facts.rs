@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use etcdha_formats::datadir::schema::MemberJson;
+use etcdha_inventory::matching::node_of_member;
 use etcdha_inventory::{HostFacts, Inventory};
 use etcdha_manifest::etcd_release::image_of;
 use etcdha_manifest::flags::Program;
@@ -58,7 +59,7 @@ impl Facts {
             let host = require_host(inventory, name)?;
             let source = match &member.host()?.setup.program {
                 Some(own) if !is_due(inventory, member, &request.to) => own.clone(),
-                _ => source(request, host, member.host()?)?,
+                _ => source(inventory, request, host, member.host()?)?,
             };
             facts
                 .due
@@ -118,8 +119,23 @@ fn kubeadm_config(
     Ok(view.and_then(|view| view.kubeadm.clone()))
 }
 
+/// Returns the image with which a healthy member runs this release.
+fn image_in_use(inventory: &Inventory, release: &EtcdVersion) -> Option<String> {
+    let spec = inventory.declared.as_ref()?;
+    let members = inventory.etcd.known()?.members.iter();
+    let mut running =
+        members.filter(|it| it.is_healthy() && it.release().as_ref() == Some(release));
+    running.find_map(|member| {
+        let host = inventory.host(&node_of_member(spec, member)?.name)?;
+        // Its manifest may already name the image of its next start.
+        let is_current = host.installed_release().is_none_or(|it| it == *release);
+        host.setup.known()?.image.clone().filter(|_| is_current)
+    })
+}
+
 /// Returns the image or the path of the program that has the target release on a host.
 pub(super) fn source(
+    inventory: &Inventory,
     request: &ReleaseRequest,
     facts: &HostFacts,
     host: &MemberHost,
@@ -140,13 +156,19 @@ pub(super) fn source(
             let pod = StaticPod::parse(host.file.text.as_bytes()).ok()?;
             image_of(&Program::Etcd.container(&pod)?.image.as_ref()?.value, to)
         };
-        return request.image.clone().or_else(derived).ok_or_else(|| {
+        // The manifest of a member that is down may be the very thing that is wrong.
+        let in_use = || image_in_use(inventory, to).filter(|_| facts.process.is_absent());
+        let image = request.image.clone().or_else(in_use).or_else(derived);
+        return image.ok_or_else(|| {
             let what =
                 format!("the image of {name} does not show what that of etcd {to} is called");
             Refusal::new(
                 RefusalId::ImageMissing,
                 what,
-                "name it with --image of upgrade or downgrade",
+                format!(
+                    "name it: etcdha etcd {} --to {to} --image IMAGE",
+                    request.command()
+                ),
             )
         });
     };
@@ -167,8 +189,9 @@ pub(super) fn source(
                 format!("etcd {release}")
             });
             let fix = format!(
-                "put it on every host beside the old one, and name it for upgrade or \
-                 downgrade: --etcd-binary /opt/etcd-{to}/etcd"
+                "put it on every host beside the old one, and name it: etcdha etcd {} --to {to} \
+                 --etcd-binary /opt/etcd-{to}/etcd",
+                request.command()
             );
             Err(Refusal::new(
                 RefusalId::ReleaseDiffers,

@@ -3,6 +3,7 @@
 //!
 //! Invariant: a member goes back by its manifest or unit, never by old data.
 
+mod ahead;
 mod compatibility;
 mod declare;
 mod facts;
@@ -17,6 +18,7 @@ use etcdha_plan::{Action, Plan};
 use crate::rolling::RollingCluster;
 use crate::{Options, ReleaseRequest};
 
+pub(super) use ahead::check_ahead;
 pub(super) use preflight::check_releases;
 pub use repair::{is_repair, is_repair_due};
 
@@ -42,8 +44,10 @@ pub(super) fn plan(
 /// True if a plan starts another release on some member, so that a snapshot has to come first. A
 /// repair may have no member to take one from, and changes no format.
 pub fn needs_snapshot(plan: &Plan) -> bool {
-    !is_repair(plan)
-        && plan.steps.iter().any(
-            |step| matches!(&step.action, Action::WaitRestarted(wait) if wait.release.is_some()),
-        )
+    let is_announced = plan.phases.iter().any(|phase| phase.changes_release);
+    let is_planned = plan
+        .steps
+        .iter()
+        .any(|step| matches!(&step.action, Action::WaitRestarted(wait) if wait.release.is_some()));
+    is_announced || (is_planned && !is_repair(plan))
 }

@@ -126,7 +126,7 @@ fn databases(cluster: &RollingCluster) -> Result<Vec<(NodeName, PathBuf)>, Refus
     cluster.members.iter().map(database).collect()
 }
 
-fn edit(member: &Member, to: &EtcdVersion, source: &str) -> Result<MemberEdit, Refusal> {
+pub(super) fn edit(member: &Member, to: &EtcdVersion, source: &str) -> Result<MemberEdit, Refusal> {
     Ok(MemberEdit {
         flags: compatibility::flag_changes(
             &member.spec.name,
@@ -135,6 +135,7 @@ fn edit(member: &Member, to: &EtcdVersion, source: &str) -> Result<MemberEdit, R
             to,
         )?,
         release: Some((to.clone(), source.to_owned())),
+        record: None,
     })
 }
 

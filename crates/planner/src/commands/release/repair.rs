@@ -143,11 +143,12 @@ pub(super) fn plan(
     for stopped in &due {
         let name = &stopped.member.name;
         let host = MemberHost::of(stopped.host)?;
-        let source = facts::source(request, stopped.host, &host)?;
+        let source = facts::source(inventory, request, stopped.host, &host)?;
         pull_image(&mut plan, name, &host, &source);
         let edit = MemberEdit {
             flags: compatibility::flag_changes(name, &host.setup, None, to)?,
             release: Some((to.clone(), source)),
+            record: None,
         };
         describe(&edit.flags).for_each(|flag| plan.add_detail(flag));
         let (mut start, wait) = start_with_release(
@@ -265,6 +266,23 @@ mod tests {
         let database = inventory.hosts[0].database.known_mut().unwrap();
         database.raft = Some(serde_json::from_value(json!({"voters": [1]})).unwrap());
         assert!(is_repair(&repair(&inventory).unwrap()));
+    }
+
+    #[test]
+    fn a_member_gets_the_image_with_which_the_others_run_that_release() {
+        let pulled = |inventory: &Inventory| match &repair(inventory).unwrap().steps[0].action {
+            Action::PullImage(pull) => pull.image.clone(),
+            other => panic!("{other:?}"),
+        };
+        let mut inventory = with_old_image(&[(1, false), (2, true), (3, true)]);
+        assert_eq!(pulled(&inventory), "registry.k8s.io/etcd:3.5.30-0");
+
+        let image = "mirror.test/etcd:3.5.30-2";
+        inventory.hosts[2].setup.known_mut().unwrap().image = Some(image.to_owned());
+        assert_eq!(pulled(&inventory), "registry.k8s.io/etcd:3.5.30-0");
+        let third = &mut inventory.etcd.known_mut().unwrap().members[2];
+        third.status.as_mut().unwrap().version = "3.5.30".to_owned();
+        assert_eq!(pulled(&inventory), image);
     }
 
     #[test]

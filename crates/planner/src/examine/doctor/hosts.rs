@@ -5,15 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use etcdha_inventory::KubeletNames;
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport, Rule};
 use etcdha_inventory::{Access, Certificates, EtcdSetup, Fact, HostFacts, Inventory};
+use etcdha_manifest::etcd_declared::DEFAULT_QUOTA;
 use etcdha_model::{ClusterSpec, MemberSpec, Role, Severity, shell_word, some_of};
 use jiff::SignedDuration;
 
 use super::Examination;
 use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::{Finding, FindingId};
-
-/// etcd's own default.
-const DEFAULT_QUOTA: u64 = 2 << 30;
 
 fn quota(setup: &EtcdSetup) -> Option<u64> {
     match setup.value("quota-backend-bytes") {

@@ -5,12 +5,14 @@
 use etcdha_examples::{POD, empty_hosts, inventory, name, spec_with_endpoint, view};
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
 use etcdha_inventory::{Fact, Inventory, Runs};
-use etcdha_model::{EtcdSpec, MemberSpec, Topology};
+use etcdha_model::{EtcdSpec, MemberId, MemberSpec, RefusalId, Topology};
 use etcdha_plan::{Action, JoinPart, Step};
 
+use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_announcement, upgrade_to};
 use crate::commands::apply::order::{self, OrderRequest, Work};
-use crate::commands::apply::stage::HostStage;
+use crate::commands::apply::stage::{HostStage, Stage};
 use crate::commands::apply::tests::{finished, listed, request, stock};
+use crate::commands::release::needs_snapshot;
 use crate::request::AddRequest;
 use crate::simulator::Simulator;
 use crate::{Options, Request, commands};
@@ -32,16 +34,19 @@ fn cluster(mut facts: ClusterNodes, members: &[(u64, bool)]) -> Inventory {
     inventory
 }
 
-fn phases(inventory: &Inventory, no_restart: bool) -> Vec<Work> {
-    let mut request = OrderRequest {
+fn order_request() -> OrderRequest {
+    OrderRequest {
         add: AddRequest::new(Vec::new()),
         is_new: false,
         was_restarting: false,
-    };
+        remove_again: Vec::new(),
+    }
+}
+
+fn phases(inventory: &Inventory, no_restart: bool) -> Vec<Work> {
+    let mut request = order_request();
     request.add.existing.no_restart = no_restart;
-    order::of_apply(&request, &Options::default(), inventory)
-        .unwrap()
-        .0
+    order::of_apply(&request, &Options::default(), inventory).unwrap()
 }
 
 /// One run, with what it has proven so far.
@@ -189,6 +194,8 @@ fn dead_members_leave_before_new_ones_join_and_healthy_ones_after() {
     ] {
         let address = format!("10.0.0.1{number}").parse().unwrap();
         facts.absent.push(AbsentFacts {
+            removal: None,
+            joined_at: None,
             member: MemberSpec::new(name(number), address, Topology::Stacked),
             listed: None,
             host,
@@ -217,5 +224,78 @@ fn dead_members_leave_before_new_ones_join_and_healthy_ones_after() {
             "restart",
             "remove m5, absent: true"
         ]
+    );
+}
+
+#[test]
+fn an_absent_entry_removes_no_node_that_has_joined_after_its_removal() {
+    let removal = serde_json::json!({"at": "2026-06-01T00:00:00Z", "member": MemberId(4)});
+    let (earlier, later) = ("2026-01-01T00:00:00Z", "2026-06-01T00:00:01Z");
+    // It returns whether the removal is recorded.
+    let order = |is_removed: bool, joined_at: Option<&str>, member: Option<u64>, is_named: bool| {
+        let mut facts = finished();
+        facts.absent.push(AbsentFacts {
+            member: MemberSpec::new(name(4), "10.0.0.14".parse().unwrap(), Topology::Stacked),
+            listed: None,
+            host: joined_at.map_or(AbsentHost::Unavailable, |_| AbsentHost::Joined {
+                has_etcd: false,
+            }),
+            removal: is_removed.then(|| serde_json::from_value(removal.clone()).unwrap()),
+            joined_at: joined_at.map(|text| text.parse().unwrap()),
+        });
+        let count = if member.is_some() { 4 } else { 3 };
+        let mut inventory = cluster(facts, &Vec::from_iter((1..=count).map(|id| (id, true))));
+        if let Some(id) = member {
+            inventory.etcd.known_mut().unwrap().members[3].info.id = MemberId(id);
+        }
+        let mut request = order_request();
+        request.remove_again.extend(is_named.then(|| name(4)));
+        let phases = order::of_apply(&request, &Options::default(), &inventory);
+        let is_record = |work: &Work| matches!(work, Work::Nodes(Stage::RecordRemovals(_)));
+        phases
+            .map(|phases| phases.iter().any(is_record))
+            .map_err(|refusal| refusal.id)
+    };
+    // A new entry is recorded even if its node has left by other means, and only once.
+    assert_eq!(order(false, Some(later), Some(4), false), Ok(true));
+    assert_eq!(order(false, None, None, false), Ok(true));
+    assert_eq!(order(true, None, None, false), Ok(false));
+    // A killed run is finished, and a dead node that is back is reset.
+    assert_eq!(order(true, Some(earlier), Some(4), false), Ok(true));
+    assert_eq!(order(true, Some(earlier), None, false), Ok(true));
+    for (joined_at, member) in [(Some(later), None), (None, Some(9))] {
+        assert_eq!(
+            order(true, joined_at, member, false),
+            Err(RefusalId::NodeJoinedLater)
+        );
+        assert_eq!(order(true, joined_at, member, true), Ok(true));
+    }
+}
+
+#[test]
+fn one_run_changes_the_members_and_then_the_release() {
+    let mut inventory = cluster(stock(), &[(1, true)]);
+    let add = Request::Add(AddRequest::new(vec![name(2), name(3)]));
+    let growth = commands::plan(&add, &Options::default(), &inventory).unwrap();
+    let etcd = EtcdSpec::for_version("3.5.30".parse().unwrap());
+    inventory.declared.as_mut().unwrap().etcd = etcd.clone();
+    let all = phases(&inventory, false);
+    assert!(all.iter().any(|work| matches!(work, Work::Add(_))));
+    assert!(all.ends_with(&[EtcdChange::Release, EtcdChange::Settings].map(Work::Turns)));
+
+    let announce = |etcd: &EtcdSpec, earlier: &[Step]| {
+        upgrade_announcement(&inventory, &upgrade_to(etcd), &Options::default(), earlier)
+    };
+    let plan = announce(&etcd, &growth.steps).unwrap();
+    assert!(needs_snapshot(&plan));
+    assert_eq!(plan.phases[0].restarts, [name(1)]);
+    assert_eq!(
+        announce(&etcd, &[]).unwrap_err().id,
+        RefusalId::QuorumAtRisk
+    );
+    let too_far = EtcdSpec::for_version("3.7.1".parse().unwrap());
+    assert_eq!(
+        announce(&too_far, &growth.steps).unwrap_err().id,
+        RefusalId::VersionMismatch
     );
 }
