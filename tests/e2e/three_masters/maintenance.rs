@@ -57,7 +57,23 @@ fn change_members(masters: &Masters, run: &dyn Fn(&str)) {
 
 fn change_authorities(masters: &Masters, run: &dyn Fn(&str)) {
     run("certs rotate-ca");
+    let as_admin = |command: &str| {
+        let script = format!("export KUBECONFIG=/etc/kubernetes/admin.conf; {command}");
+        masters.host("m1").check(&["sh", "-ec", &script]).unwrap();
+    };
+    as_admin(
+        "kubectl -n kube-public get cm cluster-info -o jsonpath='{.data.kubeconfig}' >/root/old",
+    );
     run("certs renew-ca --validity 20y");
+    // An abandoned run may have done everything but its last step.
+    as_admin(
+        "kubectl -n kube-public create cm cluster-info --from-file=kubeconfig=/root/old \
+         --dry-run=client -o yaml | kubectl replace -f -",
+    );
+    assert_has(
+        &etcdha(masters, 0, "certs renew-ca --validity 20y --yes"),
+        "put the renewed CA into cluster-info",
+    );
     assert_has(
         &etcdha(masters, 0, "certs renew-ca --validity 20y"),
         "Nothing to do",
