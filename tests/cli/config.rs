@@ -81,7 +81,7 @@ fn warnings_are_not_a_failure() {
 
 #[test]
 fn an_error_is_shown_with_its_location() {
-    let text = format!("{GOOD}  - {{name: m3, address: 10.0.0.12}}\nbackup: daily\n");
+    let text = format!("{GOOD}  - {{name: m3, address: 10.0.0.12}}\nlegacy: daily\n");
     let sandbox = sandbox(&text);
     insta::assert_snapshot!(sandbox.run("config check").all(), @r#"
     exit 5
@@ -92,10 +92,10 @@ fn an_error_is_shown_with_its_location() {
           |                         ^^^^^^^^^
     fix: give every member its own address
 
-    error: etcdha.yaml:9:1: unknown key "backup" in the cluster file
-        9 | backup: daily
+    error: etcdha.yaml:9:1: unknown key "legacy" in the cluster file
+        9 | legacy: daily
           | ^^^^^^
-    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, ssh
+    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, backup, ssh
     --- stderr
     "#);
     insta::assert_snapshot!(sandbox.run("config check -o json").all(), @r#"
@@ -118,11 +118,11 @@ fn an_error_is_shown_with_its_location() {
         },
         {
           "severity": "error",
-          "path": "backup",
+          "path": "legacy",
           "line": 9,
           "column": 1,
-          "message": "unknown key \"backup\" in the cluster file",
-          "expected": "apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, ssh",
+          "message": "unknown key \"legacy\" in the cluster file",
+          "expected": "apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, backup, ssh",
           "fix": null
         }
       ]
@@ -139,10 +139,10 @@ fn an_error_is_shown_with_its_location() {
           |                         ^^^^^^^^^
     fix: give every member its own address
 
-    error: etcdha.yaml:9:1: unknown key "backup" in the cluster file
-        9 | backup: daily
+    error: etcdha.yaml:9:1: unknown key "legacy" in the cluster file
+        9 | legacy: daily
           | ^^^^^^
-    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, ssh
+    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, backup, ssh
     "#);
 }
 

@@ -3,7 +3,9 @@
 //! This crate does no I/O.
 
 mod as_text;
+mod cadence;
 mod command_names;
+mod compression;
 mod counted;
 mod drains;
 mod duration;
@@ -38,7 +40,9 @@ mod virtual_service;
 pub mod yaml;
 
 use as_text::{serde_as_text, serialize_as_text};
+pub use cadence::{Cadence, CadenceError};
 pub use command_names::{current_name, stored_name};
+pub use compression::{Compression, CompressionError};
 pub use counted::{counted, some_of};
 pub use drains::{Drains, DrainsError};
 pub use duration::{DurationError, parse_duration};
@@ -70,6 +74,7 @@ pub use sha256::Sha256;
 pub use shell_word::shell_word;
 pub use size::bytes;
 pub use snapshot_location::{LocationError, ObjectLocation, SnapshotLocation};
+pub use spec::{AddressingStyle, BackupSpec, Interval, KeepSpec, StoreSpec, TimeOfDay};
 pub use spec::{
     ApiserverSpec, CaFiles, CheckedFrontend, CheckedSpec, ClusterSpec, DEFAULT_VIP, DEFAULT_VIP6,
     Diagnostic, EtcdSpec, ExtraArg, Frontend, FrontendSpec, KubeadmSpec, KubernetesSpec,

@@ -6,6 +6,7 @@
 use std::path::{Component, Path};
 use std::time::Duration;
 
+use super::check_backup;
 use super::check_frontend;
 use super::check_kubernetes;
 use super::check_members;
@@ -77,6 +78,9 @@ pub(super) fn check(spec: &ClusterSpec) -> Vec<Violation> {
     check_service::check(spec, &mut diagnostics);
     host_paths(spec, &mut diagnostics);
     check_kubernetes::check(spec, &mut diagnostics);
+    if let Some(backup) = &spec.backup {
+        check_backup::check(backup, &mut diagnostics);
+    }
     findings.extend(diagnostics.into_iter().map(Violation::from));
     findings.extend(check_frontend::check_section(spec));
     findings.extend(ports(spec));

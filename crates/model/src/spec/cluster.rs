@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::backup::BackupSpec;
 use super::etcd::EtcdSpec;
 use super::frontend::FrontendSpec;
 use super::kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec};
@@ -52,6 +53,9 @@ pub struct ClusterSpec {
     /// The virtual address in front of the apiservers.
     #[schemars(default)]
     pub frontend: FrontendSpec,
+    /// The backups that the masters save by themselves. etcdha apply installs their schedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupSpec>,
     /// How to reach the hosts.
     #[schemars(default)]
     pub ssh: SshSpec,
@@ -250,6 +254,7 @@ impl ClusterSpec {
             networking: NetworkingSpec::default(),
             apiserver: ApiserverSpec::default(),
             frontend: FrontendSpec::default(),
+            backup: None,
             ssh: SshSpec::default(),
         }
     }
@@ -363,6 +368,8 @@ impl ClusterSpec {
         let nodes = self.members.iter_mut().chain(&mut self.absent);
         let roots = nodes.filter_map(|node| node.root.as_mut());
         let templates = self.pki.templates.as_mut();
+        let stores = self.backup.iter_mut().map(|backup| &mut backup.store);
+        let of_store = stores.flat_map(|store| store.ca.iter_mut().chain(&mut store.credentials));
         for path in [&mut self.pki.dir]
             .into_iter()
             .chain(ca)
@@ -370,6 +377,7 @@ impl ClusterSpec {
             .chain(templates)
             .chain(&mut self.kubeadm.config)
             .chain(&mut self.addons)
+            .chain(of_store)
         {
             *path = base.join(path.strip_prefix(".").unwrap_or(path));
         }

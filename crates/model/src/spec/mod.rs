@@ -3,7 +3,9 @@
 //! Invariant: all defaults are applied here, so the rest of the program never has to interpret a
 //! missing value. A file is either accepted as a whole or rejected with all of its diagnostics.
 
+mod backup;
 mod check;
+mod check_backup;
 mod check_frontend;
 mod check_kubernetes;
 mod check_members;
@@ -16,6 +18,7 @@ mod frontend_file;
 mod image;
 mod kubernetes;
 mod parse;
+mod parse_backup;
 mod parse_frontend;
 mod parse_kubernetes;
 mod pki;
@@ -23,6 +26,7 @@ mod proxy;
 mod quantity;
 mod reader;
 mod render;
+mod render_backup;
 mod render_frontend;
 mod render_kubernetes;
 mod reserved_addresses;
@@ -32,6 +36,7 @@ mod schema_frontend;
 mod tests;
 mod yaml;
 
+pub use backup::{AddressingStyle, BackupSpec, Interval, KeepSpec, StoreSpec, TimeOfDay};
 pub use cluster::{ClusterSpec, MemberSpec, MemberState, Role, SshSpec, Topology, node_path};
 pub use diagnostic::{CheckedSpec, Diagnostic, SpecError};
 pub use etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};

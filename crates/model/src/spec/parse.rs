@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use super::cluster::{ClusterSpec, MemberSpec, MemberState, Role, SshSpec, Topology};
 use super::diagnostic::{CheckedSpec, Diagnostic, SpecError};
 use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
+use super::parse_backup::{self, BACKUP, KEEP, STORE};
 use super::parse_frontend::{self, FRONTEND, boolean};
 use super::parse_kubernetes::{self, APISERVER, KUBEADM, KUBERNETES, NETWORKING};
 use super::pki::{CaFiles, PairFiles, PkiFiles, PkiLayout, PkiSpec};
@@ -30,6 +31,9 @@ pub(super) const KEYS: &[(&str, &[&str])] = &[
     ("apiserver", APISERVER),
     ("frontend", FRONTEND),
     ("frontend.proxy", PROXY),
+    ("backup", BACKUP),
+    ("backup.keep", KEEP),
+    ("backup.store", STORE),
     ("ssh", SSH),
 ];
 const SSH: &[&str] = &["user", "command"];
@@ -47,6 +51,7 @@ const ROOT: &[&str] = &[
     "networking",
     "apiserver",
     "frontend",
+    "backup",
     "ssh",
 ];
 const ETCD: &[&str] = &[
@@ -191,6 +196,7 @@ fn cluster(reader: &mut Reader<'_>, tree: Item<'_>) -> ClusterSpec {
     spec.networking = parse_kubernetes::networking(reader, &root);
     spec.apiserver = parse_kubernetes::apiserver(reader, &root);
     spec.frontend = parse_frontend::section(reader, &root);
+    spec.backup = parse_backup::section(reader, &root);
     let ssh = reader.section("ssh", root.get("ssh"), SSH);
     spec.ssh = SshSpec {
         user: ssh.text(reader, "user"),

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
+use super::check_backup::has_secret_key;
 use super::diagnostic::Diagnostic;
 use super::yaml::{Entry, Item, Node, SourceSpan, excerpt};
 use crate::Severity;
@@ -126,7 +127,15 @@ impl<'s> Reader<'s> {
         let other = other.filter(|other| other.position.line != span.position.line);
         let spans: Vec<_> = other.into_iter().chain([span]).collect();
         diagnostic.position = Some(span.position);
-        diagnostic.excerpt = excerpt(self.source, &spans);
+        // An excerpt may show any part of its line.
+        let lines = |span: &SourceSpan| {
+            self.source
+                .lines()
+                .nth(span.position.line.saturating_sub(1))
+        };
+        if !spans.iter().filter_map(lines).any(has_secret_key) {
+            diagnostic.excerpt = excerpt(self.source, &spans);
+        }
         diagnostic
     }
 

@@ -9,7 +9,7 @@ use std::path::Path;
 use super::cluster::{ClusterSpec, MemberSpec};
 use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 use super::pki::{PkiFiles, PkiSpec};
-use super::{API_VERSION, KIND, render_frontend, render_kubernetes};
+use super::{API_VERSION, KIND, render_backup, render_frontend, render_kubernetes};
 
 impl ClusterSpec {
     /// Renders the spec as a commented cluster file.
@@ -356,6 +356,9 @@ fn pki_files(text: &mut Text, files: &PkiFiles) {
 fn remaining_sections(text: &mut Text, spec: &ClusterSpec) {
     render_kubernetes::kubernetes(text, spec);
     render_frontend::section(text, &spec.frontend);
+    if let Some(backup) = &spec.backup {
+        render_backup::section(text, backup);
+    }
     let ssh = [("user", &spec.ssh.user), ("command", &spec.ssh.command)];
     let fields = ssh.map(|(key, value)| Some(format!("{key}: {}", scalar(value.as_ref()?))));
     let fields: Vec<_> = fields.into_iter().flatten().collect();

@@ -4,7 +4,6 @@
 //! Invariant: the format is detected from the first bytes, never from the name. Packing and
 //! unpacking stream in one pass, in memory that does not grow with the file.
 
-mod compression;
 mod encryption;
 mod keys;
 mod layer;
@@ -15,7 +14,7 @@ mod unpack;
 mod unsupported;
 mod zip;
 
-pub use compression::{Compression, CompressionError};
+pub use etcdha_model::{Compression, CompressionError};
 pub use keys::{Identities, IdentityError, Recipient, RecipientError, recipients};
 pub use layer::{LONGEST_MAGIC, Layer, is_database, is_snapshot_name, recognise};
 pub use pack::{PackOptions, PackSummary, pack};

@@ -1,5 +1,6 @@
 //! Black-box tests of the cluster file: diagnostics, round trips and the schema.
 
+mod backup;
 mod diagnostics;
 mod frontend;
 mod round_trip;

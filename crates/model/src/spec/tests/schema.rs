@@ -21,6 +21,9 @@ fn the_schema_knows_every_key_with_a_description() {
             "apiserver" => &schema["$defs"]["ApiserverSpec"]["properties"],
             "frontend" => &schema["$defs"]["FrontendSpec"]["properties"],
             "frontend.proxy" => &schema["$defs"]["ProxySpec"]["properties"],
+            "backup" => &schema["$defs"]["BackupSpec"]["properties"],
+            "backup.keep" => &schema["$defs"]["KeepSpec"]["properties"],
+            "backup.store" => &schema["$defs"]["StoreSpec"]["properties"],
             "ssh" => &schema["$defs"]["SshSpec"]["properties"],
             other => panic!("{other} has no schema"),
         };
