@@ -283,3 +283,122 @@ fn a_schedule_is_removed_with_its_credentials_and_undo_puts_it_back() {
     assert_eq!(["m1", "m2"].map(installed), [3, 0]);
     expect(2, sandbox.run("snapshot schedule remove m1,m2 --yes"));
 }
+
+const RECIPIENT: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+
+#[test]
+fn a_job_that_a_release_has_installed_is_rendered_with_the_same_bytes() {
+    let sandbox = Sandbox::with_state();
+    let members = (1..=3).map(|n| format!("- {{name: m{n}, address: 10.0.0.1{n}, root: m{n}}}\n"));
+    let head = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: released\n\
+                etcd: {version: 3.5.16}\nmembers:\n";
+    sandbox.file(
+        "etcdha.yaml",
+        &format!("{head}{}", String::from_iter(members)),
+    );
+    for name in ["m1", "m2", "m3"] {
+        sandbox.file(&format!("{name}/etc/systemd/system/keep"), "");
+    }
+    expect(0, sandbox.run("certs gen m2 --on hosts --yes"));
+    let install = "snapshot schedule install /var/backups/etcd --keep-last 4 --compress zstd \
+                   --metrics-file /var/lib/node_exporter/etcdha.prom --node m2 --out -";
+    let released = [
+        include_str!("../released/cc048fb/hosts/m2/etc/systemd/system/etcdha-snapshot.service"),
+        include_str!("../released/cc048fb/hosts/m2/etc/systemd/system/etcdha-snapshot.timer"),
+    ];
+    assert_eq!(
+        expect(0, sandbox.run(install)).stdout,
+        released.join("---\n")
+    );
+}
+
+#[test]
+fn the_declared_schedule_follows_the_cluster_file() {
+    let sandbox = members();
+    expect(0, sandbox.run("certs gen m2 --on hosts --yes"));
+    let install = |code| expect(code, sandbox.run("snapshot schedule install --yes")).all();
+    assert!(install(2).contains("no LOCATION"));
+    let file = format!(
+        "{}backup:\n  location: s3://etcd-backups/prod\n  recipients: [{RECIPIENT}]\n  \
+         continuous: true\n  store: {{credentials: s3}}\n",
+        sandbox.read("etcdha.yaml")
+    );
+    sandbox.file("etcdha.yaml", &file);
+    assert!(install(3).contains("backup.store"));
+    sandbox.file("s3", "hush");
+    assert!(install(3).contains("can't be used as credentials"));
+    let flag = expect(2, sandbox.run("snapshot schedule install --every 1h"));
+    assert!(flag.stderr.contains("--every needs a LOCATION"));
+
+    sandbox.file(
+        "s3",
+        "aws_access_key_id = a\naws_secret_access_key = hush\n",
+    );
+    assert!(!install(0).contains("hush"));
+    let copies = |node: &str| sandbox.files_below(&format!("{node}/etc/etcdha/snapshot"));
+    let first = copies("m2");
+    assert!(
+        first.len() == 2 && first[0].starts_with("cluster-files-"),
+        "{first:?}"
+    );
+    let follower = "m2/etc/systemd/system/etcdha-follow.service";
+    let unit = sandbox.read(follower);
+    for part in [" schedule follow s3://", " --share 2/2 ", &first[0]] {
+        assert!(unit.contains(part), "{part}: {unit}");
+    }
+    let verified = Command::new("systemd-analyze")
+        .arg("verify")
+        .arg(sandbox.path().join(follower))
+        .output();
+    let result = String::from_utf8(verified.unwrap().stderr).unwrap();
+    assert!(!result.contains("etcdha-follow.service:1"), "{result}");
+    // A colleague who lacks the credentials finds nothing to do either.
+    std::fs::remove_file(sandbox.path().join("s3")).unwrap();
+    assert!(install(0).contains("in place already"));
+
+    let changed = file.replace("continuous: true", "continuous: false");
+    sandbox.file(
+        "etcdha.yaml",
+        &changed.replace("root: m1", "root: m1, state: absent"),
+    );
+    install(0);
+    let second = copies("m2");
+    assert!(second.len() == 2 && second[0] != first[0], "{second:?}");
+    assert!(!sandbox.has(follower));
+    assert_eq!(sandbox.files_below("m1/etc/systemd/system"), ["keep"]);
+    expect(0, sandbox.run("snapshot schedule remove --yes"));
+    assert!(copies("m1").is_empty() && copies("m2").is_empty());
+}
+
+#[test]
+fn a_static_pod_carries_the_files_and_can_not_follow() {
+    let sandbox = members();
+    let pod = format!(
+        "snapshot schedule install /srv/etcd --as static-pod --image localhost/etcdha --node m1 \
+         --recipient {RECIPIENT} --out -"
+    );
+    let shown = expect(0, sandbox.run(&pod)).stdout;
+    for part in ["- --carried-files\n", "mountPath: /etc/etcdha/snapshot\n"] {
+        assert!(shown.contains(part), "{part}: {shown}");
+    }
+    let refused = expect(2, sandbox.run(&format!("{pod} --continuous")));
+    assert!(refused.stderr.contains("only under systemd"));
+}
+
+#[test]
+fn without_a_cluster_file_the_plan_says_where_the_job_goes_and_what_it_lacks() {
+    let sandbox = Sandbox::with_state();
+    let plan = expect(
+        0,
+        sandbox.run("snapshot schedule install /srv/etcd --dry-run"),
+    )
+    .all();
+    let plan = Vec::from_iter(plan.split_whitespace()).join(" ");
+    for part in [
+        "only on this machine",
+        "Set --keep-last",
+        "Without --recipient",
+    ] {
+        assert!(plan.contains(part), "{part}: {plan}");
+    }
+}

@@ -79,6 +79,8 @@ pub(super) struct GrowthReport {
     added: Vec<String>,
     restarted: Vec<String>,
     next: &'static str,
+    /// What to do about a schedule that a new member lacks.
+    schedule: Option<&'static str>,
     receipt: Option<String>,
 }
 
@@ -126,6 +128,9 @@ impl Report for GrowthReport {
             elapsed(self.availability.longest_gap)
         ));
         page.hint(self.next);
+        if let Some(advice) = self.schedule {
+            page.hint(format!("Next: {advice}"));
+        }
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }
@@ -181,7 +186,7 @@ pub(super) fn etcd_member<'s>(
 /// Builds the report of a phase. Without steps, it verifies that the members hold the same data,
 /// because an earlier run may have been killed before its last step.
 pub(super) async fn report(
-    spec: &ClusterSpec,
+    spec: &etcdha_workflow::Cluster,
     access: &ClusterAccess,
     summary: &AddSummary,
     result: &PhaseResult,
@@ -210,6 +215,7 @@ pub(super) async fn report(
         added: summary.added.clone(),
         restarted: summary.restarted.clone(),
         next: next(spec),
+        schedule: etcdha_workflow::member::schedule::advice(spec, &summary.added),
         receipt,
     })
 }

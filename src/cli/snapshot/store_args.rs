@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 use etcdha_clients::s3::{
     AccessError, ProxySettings, S3Access, S3Credentials, S3Error, S3Settings,
 };
-use etcdha_model::{SnapshotLocation, shell_word};
+use etcdha_model::{SnapshotLocation, StoreSpec, shell_word};
 use etcdha_workflow::config::operator_file::{self, SecretFileError};
 use zeroize::Zeroizing;
 
@@ -108,6 +108,20 @@ impl StoreArgs {
                 .fix("name the CA that signed the store's certificate: --s3-ca FILE"),
             AccessError::File(_) => CliError::from(error),
         })
+    }
+
+    /// Returns the settings for a job, which won't have this shell's variables.
+    pub(super) fn settings(&self) -> StoreSpec {
+        StoreSpec {
+            endpoint: self.endpoint(),
+            region: self.region(),
+            style: self.s3_style.map(|style| match style {
+                AddressingStyle::Path => etcdha_model::AddressingStyle::Path,
+                AddressingStyle::Host => etcdha_model::AddressingStyle::Host,
+            }),
+            ca: self.s3_ca.clone(),
+            credentials: self.s3_credentials.clone(),
+        }
     }
 
     /// Returns the endpoint from the flag or the environment.

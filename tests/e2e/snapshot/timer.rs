@@ -5,14 +5,15 @@
 use std::fs::{self, File};
 use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use etcdha_testbed::etcd::{connect, wait_healthy};
-use etcdha_testbed::{BedConfig, Binaries, EtcdRelease, Host, HostConfig, KubeadmPki, run, wait};
+use etcdha_testbed::{
+    BedConfig, Binaries, EtcdRelease, Host, HostConfig, KubeadmPki, capture, wait,
+};
 use jiff::{SignedDuration, Timestamp};
 
-use super::store_server::StoreServer;
+use super::store_server::{KEY_ID, SECRET, StoreServer};
 use crate::guide::Guide;
 use crate::kubernetes::masters::Masters;
 use crate::support::{PROGRAM, TIMEOUT, json};
@@ -21,6 +22,7 @@ const MEMBERS: [&str; 3] = ["e1", "e2", "e3"];
 const BACKUPS: &str = "/var/backups/etcd";
 const PKI: &str = "/etc/kubernetes/pki";
 const SERVICE: &str = "/etc/systemd/system/etcdha-snapshot.service";
+const FOLLOWER: &str = "etcdha-follow.service";
 const TIMER: &str = "etcdha-snapshot.timer";
 
 /// Three members under systemd, on hosts that have no etcdha.
@@ -118,7 +120,7 @@ fn miss_a_run(host: &Host) {
 async fn the_schedules_of_the_guide_run_and_status_watches_them() {
     let cluster = cluster().await;
     let commands = Guide::read("guides/backups.md").commands("snapshot schedule install");
-    let [to_disks, to_store] = &commands[..] else {
+    let [declared, to_disks, to_store] = &commands[..] else {
         panic!("{commands:?}");
     };
     a_job_that_fails_on_one_host_is_installed_nowhere(&cluster, to_disks);
@@ -132,7 +134,8 @@ async fn the_schedules_of_the_guide_run_and_status_watches_them() {
     etcdha(&cluster, 0, "status");
 
     the_drill_of_the_guide_passes(cluster.host("e1"));
-    a_store_gets_a_snapshot_of_each_host(&cluster, to_store);
+    let store = a_store_gets_a_snapshot_of_each_host(&cluster, to_store);
+    the_declared_backup_would_survive(&cluster, declared, &store);
     root_installs_it_without_a_cluster_file(cluster.host("e1"));
     the_timer_saves_and_status_reports_when_it_does_not(&cluster);
     a_failing_schedule_is_removed_and_its_snapshots_stay(&cluster);
@@ -163,7 +166,7 @@ fn the_drill_of_the_guide_passes(host: &Host) {
     shell(host, "systemctl disable --now etcdha-drill.timer");
 }
 
-fn a_store_gets_a_snapshot_of_each_host(cluster: &Masters, install: &str) {
+fn a_store_gets_a_snapshot_of_each_host(cluster: &Masters, install: &str) -> StoreServer {
     // Connecting sends nothing; it only selects the machine's address on the hosts' network.
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect((cluster.host("e1").address(), 22)).unwrap();
@@ -172,10 +175,7 @@ fn a_store_gets_a_snapshot_of_each_host(cluster: &Masters, install: &str) {
     let variables = store.variables().map(|(key, it)| format!("{key}={it}\n"));
     let operator = cluster.operator();
     operator.write("s3.env", &variables.concat()).unwrap();
-    let key = scratch.join("backup.key");
-    run(Command::new("age-keygen").arg("-o").arg(&key)).unwrap();
-    let recipient = run(Command::new("age-keygen").arg("-y").arg(&key)).unwrap();
-    let install = install.replace("age1…", recipient.stdout.trim());
+    let install = install.replace("age1…", &recipient(cluster));
     let install = install.replace("s3://etcd-backups/", "s3://etcd/");
 
     etcdha(cluster, 0, &format!("{install} --yes"));
@@ -194,6 +194,80 @@ fn a_store_gets_a_snapshot_of_each_host(cluster: &Masters, install: &str) {
     let service = fs::read_to_string(host.path(SERVICE)).unwrap();
     assert!(service.contains(BACKUPS), "{service}");
     assert!(timer_is_on(host) && !copy.exists());
+    store
+}
+
+/// Returns the recipient of the operator's `backup.key`, which the first call makes.
+fn recipient(cluster: &Masters) -> String {
+    let key = cluster.run_expecting(0, &["snapshot", "keygen", "backup.key", "-o", "json"]);
+    json(&key.stdout)["recipient"].as_str().unwrap().to_owned()
+}
+
+fn the_declared_backup_would_survive(cluster: &Masters, install: &str, store: &StoreServer) {
+    let (operator, endpoint) = (cluster.operator(), format!("http://{}", store.address()));
+    let section = Guide::read("guides/backups.md")
+        .block("backup:")
+        .replace("age1…", &recipient(cluster))
+        .replace("etcd-backups/prod", "etcd/declared")
+        .replace("https://s3.example.com", &endpoint);
+    let file = fs::read_to_string(cluster.file("etcdha.yaml")).unwrap();
+    operator
+        .write("etcdha.yaml", &format!("{file}{section}"))
+        .unwrap();
+    let credentials = format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n");
+    operator.write("s3-credentials", &credentials).unwrap();
+    let private = fs::Permissions::from_mode(0o600);
+    fs::set_permissions(cluster.file("s3-credentials"), private).unwrap();
+
+    etcdha(cluster, 0, &format!("{install} --yes"));
+    for host in MEMBERS.map(|name| cluster.host(name)) {
+        shell(
+            host,
+            &format!("systemctl is-enabled {FOLLOWER}; systemctl is-active {FOLLOWER}"),
+        );
+    }
+    let again = etcdha(cluster, 0, &format!("{install} --yes"));
+    assert!(again.contains("in place already"), "{again}");
+
+    // Only the operator has the CA's key, so the job can have it only from the carried archive.
+    let verify = format!(
+        "snapshot verify s3://etcd/declared/ --identity backup.key --s3-endpoint {endpoint} \
+         --s3-credentials s3-credentials"
+    );
+    let printed = etcdha(cluster, 0, &verify);
+    let survives = printed.contains("It would survive the loss of all masters.");
+    assert!(survives && !printed.contains("Not checked"), "{printed}");
+    let report = capture(&mut cluster.etcdha(&["doctor", "-o", "json"])).unwrap();
+    let report = json(&report.stdout);
+    assert_eq!(report["backupSurvivesTotalLoss"], true, "{report}");
+
+    status_reports_each_host_without_a_backup(cluster);
+    operator.write("etcdha.yaml", &file).unwrap();
+}
+
+fn status_reports_each_host_without_a_backup(cluster: &Masters) {
+    let [e1, e2, e3] = MEMBERS.map(|name| cluster.host(name));
+    shell(e1, &format!("systemctl stop {FOLLOWER}"));
+    // No disk has room for an etcd with this quota.
+    let quota = "ETCD_QUOTA_BACKEND_BYTES=1000000000000000";
+    shell(
+        e2,
+        &format!("echo {quota} >>/etc/etcd/etcd.env; ! systemctl start etcdha-snapshot"),
+    );
+    shell(e2, &format!("sed -i /{quota}/d /etc/etcd/etcd.env"));
+    etcdha(cluster, 0, "snapshot schedule remove e3 --yes");
+    let is_gone =
+        format!("! systemctl is-active {FOLLOWER} && test -z \"$(ls /etc/etcdha/snapshot)\"");
+    shell(e3, &is_gone);
+    let status = json(&cluster.run_expecting(5, &["status", "-o", "json"]).stdout);
+    let problems = status["problems"].to_string();
+    for expected in [
+        "e1: the continuous backup does not run",
+        "must stay free for etcd",
+        "e3 has no snapshot schedule",
+    ] {
+        assert!(problems.contains(expected), "{expected}: {problems}");
+    }
 }
 
 /// With the shortest interval, which leaves no room for the usual jitter.
@@ -211,6 +285,11 @@ fn the_timer_saves_and_status_reports_when_it_does_not(cluster: &Masters) {
     let install = format!("snapshot schedule install --as systemd {BACKUPS} {times} --yes");
     etcdha(cluster, 0, &install);
     let host = cluster.host("e2");
+    // This schedule has neither a follower nor a recipient.
+    shell(
+        host,
+        &format!("! systemctl is-active {FOLLOWER} && ! ls /etc/etcdha/snapshot/*.tar"),
+    );
     let before = snapshots(host);
     miss_a_run(host);
     assert_eq!(snapshots(host), before + 1);

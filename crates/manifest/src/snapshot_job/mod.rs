@@ -1,5 +1,5 @@
 //! Renders what runs `etcdha snapshot schedule run`: a systemd service and timer, a CronJob, or a
-//! static pod.
+//! static pod. It also renders the service of a continuous backup.
 //!
 //! Invariant: the same configuration gives the same bytes, and the first line of every file marks
 //! it as written by etcdha, so that it can be recognised later.
@@ -13,11 +13,15 @@ use std::path::PathBuf;
 
 use etcdha_model::{ResourceList, hex};
 pub use pod::{NAME as POD_NAME, render_cron_job, render_static_pod};
-pub use systemd::render_units;
+pub use systemd::{render_follower, render_units};
 
 /// The first line of every file.
 const MARK: &str =
     "# Written by etcdha snapshot schedule; changes are lost when it is run again.\n";
+
+/// The second line of the units of a declared schedule.
+const DECLARED: &str =
+    "# It follows backup: in the cluster file, and is removed with that section.\n";
 
 /// Where jobs record their last runs.
 const STATUS_DIR: &str = "/var/lib/etcdha/schedule/";
@@ -54,6 +58,8 @@ pub struct SnapshotJob {
     pub metrics: Option<(String, u16)>,
     /// The pod's resource limits.
     pub limits: ResourceList,
+    /// True if the cluster file declares it. Only units are marked as such.
+    pub is_declared: bool,
 }
 
 /// Why the job can't be rendered.
@@ -70,6 +76,12 @@ pub enum SnapshotJobError {
 /// True if this module generated the text.
 pub fn is_ours(text: &str) -> bool {
     text.starts_with(MARK)
+}
+
+/// True if this module generated the text for a schedule that the cluster file declares.
+pub fn is_declared(text: &str) -> bool {
+    text.strip_prefix(MARK)
+        .is_some_and(|rest| rest.starts_with(DECLARED))
 }
 
 /// Returns the status file of the job with this digest. A changed job gets another one, so the runs

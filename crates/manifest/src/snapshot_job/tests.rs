@@ -26,6 +26,7 @@ fn job() -> SnapshotJob {
         secret: Some("etcdha-s3".into()),
         metrics: Some(("127.0.0.1".into(), 9379)),
         limits: ResourceList::default(),
+        is_declared: false,
     }
 }
 
@@ -94,5 +95,19 @@ fn the_status_file_is_found_in_units_and_manifests() {
         render_static_pod(&job).unwrap(),
     ] {
         assert_eq!(status_file_in(&text), Some(path.clone()), "{text}");
+    }
+}
+
+#[test]
+fn the_follower_has_the_job_s_sandbox_and_a_declared_unit_is_recognised() {
+    let mut job = job();
+    let (service, _) = render_units(&job).unwrap();
+    assert!(!is_declared(&service));
+    job.is_declared = true;
+    let follower = render_follower(&job, &["/bin/follow".to_owned()]).unwrap();
+    assert!(is_ours(&follower) && is_declared(&follower));
+    let sandbox = &service[service.find("UMask=").unwrap()..];
+    for part in [sandbox, "Restart=always\n", "ExecStart=/bin/follow\n"] {
+        assert!(follower.contains(part), "{part}: {follower}");
     }
 }

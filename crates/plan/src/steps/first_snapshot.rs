@@ -137,7 +137,7 @@ impl FirstSnapshot {
     }
 }
 
-fn failure(node: &Node, why: &str) -> StepError {
+pub(super) fn failure(node: &Node, why: &str) -> StepError {
     let why = etcdha_model::without_credentials(why);
     StepError::Missing(format!("the job failed on {}: {why}", node.name))
 }

@@ -129,11 +129,12 @@ pub(super) fn reset(
     let Some(absent) = joined(facts, name) else {
         return Ok(Vec::new());
     };
-    let mut actions = wipe::node(
+    let mut actions = wipe::schedule(spec, &absent.member)?;
+    actions.extend(wipe::node(
         spec,
         &absent.member,
         facts.kubeadm.config.certificates_dir(),
-    )?;
+    )?);
     actions.extend(delete_node(facts, absent));
     let actions = keeping_last_copies(spec, &absent.member, &[], actions)?;
     Ok(Vec::from_iter(

@@ -99,7 +99,7 @@ async fn observe_leaving(
     for member in facts.leaving().map(|absent| &absent.member) {
         let programs = kubeadm::versions(&spec.host(member))?;
         checks.programs.insert(member.name.clone(), programs);
-        if has_schedule(&spec.node(member))? {
+        if spec.backup.is_none() && has_schedule(&spec.node(member))? {
             checks.with_schedule.push(member.name.clone());
         }
         // The reset must not delete the last copy of a CA's key.

@@ -87,6 +87,7 @@ impl phases::Phase for Phase {
             Work::Hosts(HostStage::Prepare | HostStage::BypassProxy) => {
                 self.request.packages.is_some()
             }
+            Work::Hosts(HostStage::Schedule) => self.request.spec.backup.is_some(),
             _ => true,
         }
     }

@@ -174,7 +174,8 @@ impl Reset {
 
     fn wipe(&self, members: &[MemberSpec]) -> Result<Plan, ObserveError> {
         let steps = parallel_map(members, |member| {
-            let mut actions = wipe::etcd(&self.request, member)?;
+            let mut actions = wipe::schedule(&self.request.spec, member)?;
+            actions.extend(wipe::etcd(&self.request, member)?);
             if is_node(member) {
                 actions.extend(wipe::node(
                     &self.request.spec,

@@ -7,7 +7,7 @@ use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::commands::apply::stage::{HostStage, of_steps};
 use etcdha_planner::commands::apply::{clients, join};
 
-use super::{ApplyRequest, absent, dns, http_proxy};
+use super::{ApplyRequest, absent, dns, http_proxy, schedule};
 use crate::frontend::files::FrontendKind;
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
@@ -31,6 +31,10 @@ pub(super) async fn plan(
         HostStage::Proxy => ("start the proxies", proxies(spec, facts)?),
         HostStage::SpreadDns => ("spread CoreDNS", dns::plan(request, facts).await?),
         HostStage::Reset(name) => ("reset a node", of_steps(absent::reset(spec, facts, name)?)),
+        HostStage::Schedule => (
+            "update the backup schedule",
+            schedule::plan(request, facts, is_prediction)?,
+        ),
         HostStage::Prepare => ("prepare the new hosts", prepare(spec, facts)?),
         HostStage::Configure => ("give the masters the endpoint", configure(spec, facts)?),
         HostStage::BypassProxy => (

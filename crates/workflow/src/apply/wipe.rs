@@ -21,7 +21,16 @@ use crate::frontend::proxy;
 use crate::hosts::files::removal;
 use crate::hosts::installed::MemberFiles;
 use crate::hosts::kubelet;
+use crate::snapshot::schedule::removal_from_leaving;
 use crate::{Cluster, ObserveError, Refusal};
+
+/// Removes the snapshot schedule, which would fail from now on. Its snapshots stay.
+pub(super) fn schedule(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Action>, ObserveError> {
+    if member.is_worker() {
+        return Ok(Vec::new());
+    }
+    Ok(removal_from_leaving(&spec.node(member))?)
+}
 
 /// Stops the member and sets its data aside. An external one also loses its unit and certificates.
 pub(super) fn etcd(

@@ -6,4 +6,5 @@ pub mod phases;
 mod remove;
 pub mod repoint;
 pub mod resize;
+pub mod schedule;
 pub mod update;

@@ -77,6 +77,7 @@ fn concerns_a_cluster(step: &&Step) -> bool {
         | Action::SignRequest(_)
         | Action::WriteCrl(_)
         | Action::CopyCrl(_)
+        | Action::RemoveSegments(_)
         | Action::RemoveSnapshot(_)
         | Action::RemoveUpload(_)
         | Action::SetKernel(_) => false,
@@ -85,6 +86,7 @@ fn concerns_a_cluster(step: &&Step) -> bool {
         | Action::RemoveDir(_)
         | Action::InstallProgram(_)
         | Action::FirstSnapshot(_)
+        | Action::FirstSegment(_)
         | Action::SetService(_) => step.on != Target::Operator,
         _ => true,
     }

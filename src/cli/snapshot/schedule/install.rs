@@ -1,23 +1,21 @@
 //! `etcdha snapshot schedule install`.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use etcdha_formats::snapshot::schedule::Share;
-use etcdha_host::node::{HOST_STATE, Node};
-use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
-use etcdha_model::{ClusterSpec, NodeName, ResourceList, Sha256, parse_duration};
-use etcdha_plan::Context;
+use etcdha_model::{NodeName, SnapshotLocation, parse_duration};
+use etcdha_plan::{Context, Plan};
+use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::hosts::files::operator_node;
-use etcdha_workflow::hosts::program;
 use etcdha_workflow::snapshot::schedule::{
-    HostFiles, InstallRequest, JobFile, next_commands, observe, plan, rendered,
+    ENVIRONMENT_FILE, InstallRequest, JobFile, METRICS_LISTEN, ScheduleError, ScheduleRequest,
+    next_commands, observe_all, plan, plan_leftovers, rendered,
 };
 
 use super::hosts::{self, Members};
-use super::job::JobArgs;
+use super::job::JobOptions;
 use crate::cli::args::{ChangeArgs, is_stdout};
 use crate::cli::change::{Change, Changed, Scope};
 use crate::cli::cluster_source;
@@ -26,11 +24,38 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
+use crate::cli::snapshot::store_args::location_parser;
 
-const ENVIRONMENT_FILE: &str = "/etc/etcdha/snapshot.env";
-const METRICS_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9379);
+/// The flags that would contradict `backup:` in the cluster file.
+const DECLARED_FLAGS: [&str; 13] = [
+    "to",
+    "every",
+    "at",
+    "jitter",
+    "metrics-file",
+    "keep-last",
+    "keep-hourly",
+    "keep-daily",
+    "keep-weekly",
+    "compress",
+    "recipient",
+    "recipients-file",
+    "continuous",
+];
+
+/// The flags that `backup:` overrules. Variables often set them for other commands.
+const OVERRULED_FLAGS: [&str; 6] = [
+    "scratch",
+    "s3-endpoint",
+    "s3-region",
+    "s3-style",
+    "s3-ca",
+    "s3-credentials",
+];
 
 /// Install a snapshot schedule: systemd units, a CronJob or a static pod
+///
+/// Without LOCATION, it installs what backup: in the cluster file declares, as `etcdha apply` does.
 ///
 /// systemd: a service and a timer, which catches up if the host was off. static-pod: a pod that
 /// runs permanently. Both go to all members if the cluster file reaches them by ssh, else to this
@@ -43,6 +68,7 @@ const METRICS_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOS
 /// --s3-credentials. `etcdha snapshot schedule remove` takes the schedule away again.
 ///
 /// Examples:
+///   $ etcdha snapshot schedule install
 ///   $ etcdha snapshot schedule install /var/backups/etcd --every 6h --keep-last 28
 ///   $ etcdha snapshot schedule install --as cronjob s3://etcd-backups/prod \
 ///       --image REGISTRY/etcdha --secret etcdha-s3 --compress zstd --recipient age1…
@@ -62,8 +88,16 @@ pub(super) struct InstallArgs {
     )]
     kind: Kind,
 
+    /// A directory, or s3://BUCKET/PREFIX [default: backup: in the cluster file]
+    #[arg(value_name = "LOCATION", value_parser = location_parser())]
+    place: Option<SnapshotLocation>,
+
+    /// Also save every write between two snapshots, with the service etcdha-follow; for systemd
+    #[arg(long, help_heading = "When")]
+    continuous: bool,
+
     #[command(flatten)]
-    job: JobArgs,
+    job: JobOptions,
 
     /// Image with etcdha, for cronjob and static-pod
     #[arg(long, value_name = "IMAGE", help_heading = "Target", required_if_eq_any([("kind", "cronjob"), ("kind", "static-pod")]))]
@@ -128,13 +162,6 @@ enum Kind {
     StaticPod,
 }
 
-/// A member's part in a schedule.
-#[derive(Clone, Copy)]
-struct Member<'a> {
-    spec: &'a ClusterSpec,
-    share: Option<Share>,
-}
-
 impl InstallArgs {
     fn prints(&self) -> bool {
         self.print || self.dir.as_deref().is_some_and(is_stdout)
@@ -145,11 +172,16 @@ impl InstallArgs {
     }
 
     /// Rejects invalid flags before any host is contacted, and warns about those without effect.
-    fn check(&self, output: &Output) -> Result<(), CliError> {
-        self.job.cadence()?;
-        self.job.args(None)?;
-        let kind = self.kind;
-        let lacks_credentials = self.job.uses_store() && self.job.store.s3_credentials.is_none();
+    fn check(&self, schedule: &ScheduleRequest, output: &Output) -> Result<(), CliError> {
+        let (kind, job) = (self.kind, &schedule.job);
+        job.args().map_err(schedule_error)?;
+        if kind != Kind::Systemd && schedule.is_continuous {
+            return Err(
+                CliError::usage("a continuous backup runs only under systemd")
+                    .fix("leave out --as, or --continuous"),
+            );
+        }
+        let lacks_credentials = job.uses_store() && job.store.credentials.is_none();
         if kind == Kind::StaticPod && lacks_credentials {
             return Err(CliError::usage("a static pod can't use a Secret")
                 .fix("put the store's credentials into a file: --s3-credentials FILE"));
@@ -188,138 +220,100 @@ impl InstallArgs {
         Ok(())
     }
 
-    fn requests(
+    /// Returns the schedule that the flags describe, or else the one that the cluster file declares.
+    fn schedule(
         &self,
-        members: Option<&Members>,
+        file: Option<&ClusterFile>,
         session: &Session,
-    ) -> Result<Vec<InstallRequest>, CliError> {
-        let Some(Members { spec, chosen }) = members else {
-            return Ok(vec![self.request(operator_node(), None, session)?]);
+        output: &Output,
+    ) -> Result<ScheduleRequest, CliError> {
+        let environment_file = absolute(&self.environment_file)?;
+        let Some(place) = &self.place else {
+            let mut declared = self.declared(file, session, output)?;
+            declared.job.etcd = self.job.access()?;
+            return Ok(ScheduleRequest {
+                binary: self.binary.clone(),
+                environment_file,
+                ..declared
+            });
         };
-        let is_shared = chosen.len() > 1 && self.job.uses_store();
-        let requests = chosen.iter().enumerate().map(|(index, member)| {
-            let share = Share::new(index + 1, chosen.len()).filter(|_| is_shared);
-            self.request(spec.node(member), Some(Member { spec, share }), session)
-        });
-        requests.collect()
-    }
-
-    fn request(
-        &self,
-        node: Node,
-        member: Option<Member<'_>>,
-        session: &Session,
-    ) -> Result<InstallRequest, CliError> {
-        let (mut job, is_unit) = (self.job.clone(), self.kind == Kind::Systemd);
-        let mut environment_file = absolute(&self.environment_file)?;
-        let mut files = HostFiles::new(&node);
-        let cluster_file = cluster_source::read(session)?;
-        let config = match member {
-            Some(Member { spec, .. }) => {
-                let environment = is_unit.then_some(&mut environment_file);
-                hosts::adapt(&mut job, environment, spec, &mut files)?;
-                None
-            }
-            // A service does not start in the current directory, so pass the path explicitly.
-            None if is_unit => cluster_file.as_ref().map(|file| file.path.as_path()),
-            None => session.config.as_deref(),
-        };
-        let HostFiles { copies, digest, .. } = files;
-        let mut command = self.command(&node, job.args(config)?, member)?;
-        let status_file = self.status_file(&command, digest);
-        if let Some(path) = &status_file {
-            command.extend(["--status-file".to_owned(), path.display().to_string()]);
-        }
-        // PrivateTmp=yes gives a unit both; a pod has an emptyDir.
-        let temporary: &[&str] = if is_unit {
-            &["/tmp", "/var/tmp"]
-        } else {
-            &["/var/tmp"]
-        };
-        let mut write = job.write_directories(temporary);
-        if !is_unit {
-            // For its lock and its records.
-            write.push(HOST_STATE.into());
-        }
-        let spec = cluster_file.as_ref().map(|file| &file.checked.spec);
-        let release = spec.and_then(|spec| spec.kubernetes.version.as_ref());
-        let file = match self.kind {
+        let kind = match self.kind {
             Kind::Systemd => JobFile::Systemd,
             Kind::Cronjob => JobFile::CronJob,
             Kind::StaticPod => JobFile::StaticPod,
         };
-        let (cadence, listen) = (job.cadence()?, self.metrics_listen);
-        Ok(InstallRequest {
-            node,
-            file,
-            job: SnapshotJob {
-                command,
-                image: self.image.clone().unwrap_or_default(),
-                on_calendar: cadence.on_calendar(),
-                cron: cadence.cron(),
-                jitter_seconds: job.jitter()?.as_secs(),
-                read: job.read_directories(config),
-                write,
-                write_foreign: job.metrics_directory().into_iter().collect(),
-                // On by default since 1.25. An unknown release is assumed to be a maintained one.
-                has_time_zone: release.is_none_or(|release| release.at_least(25)),
-                environment_file,
-                secret: self.secret.clone(),
-                metrics: Some((listen.ip().to_string(), listen.port())),
-                limits: ResourceList::default(),
-            },
+        let mut job = self.job.settings(place.clone())?;
+        job.config = match kind {
+            // A service does not start in the current directory, so pass the path explicitly.
+            JobFile::Systemd => file.map(|file| file.path.clone()),
+            JobFile::CronJob | JobFile::StaticPod => session.config.clone(),
+        };
+        let release = file.and_then(|file| file.checked.spec.kubernetes.version.as_ref());
+        Ok(ScheduleRequest {
+            job,
+            file: kind,
             directory: absolute(
                 self.directory()
-                    .unwrap_or(file.default_directory().as_ref()),
+                    .unwrap_or(kind.default_directory().as_ref()),
             )?,
-            copies,
-            status_file,
+            image: self.image.clone(),
+            binary: self.binary.clone(),
+            environment_file,
+            secret: self.secret.clone(),
+            metrics_listen: self.metrics_listen,
+            // On by default since 1.25. An unknown release is assumed to be a maintained one.
+            has_time_zone: release.is_none_or(|release| release.at_least(25)),
+            is_continuous: self.continuous,
+            is_declared: false,
         })
     }
 
-    fn command(
+    fn declared(
         &self,
-        node: &Node,
-        flags: Vec<String>,
-        member: Option<Member<'_>>,
-    ) -> Result<Vec<String>, CliError> {
-        let program = match &self.binary {
-            Some(binary) => binary.clone(),
-            None if self.kind == Kind::Systemd => {
-                program::default_path(node)?.display().to_string()
-            }
-            None => "etcdha".to_owned(),
+        file: Option<&ClusterFile>,
+        session: &Session,
+        output: &Output,
+    ) -> Result<ScheduleRequest, CliError> {
+        let Some(backup) = file.and_then(|file| file.checked.spec.backup.as_ref()) else {
+            return Err(
+                CliError::usage("no LOCATION is given, and no cluster file has backup:").fix(
+                    "name it: etcdha snapshot schedule install /var/backups/etcd --keep-last 8",
+                ),
+            );
         };
-        let mut command = vec![program];
-        command.extend(["snapshot", "schedule", "run"].map(str::to_owned));
-        command.extend(flags);
-        if let Some(Member { spec, share }) = member {
-            command.extend(["--cluster-name".to_owned(), spec.name.clone()]);
-            if let Some(share) = share {
-                command.extend(["--share".to_owned(), share.to_string()]);
-            }
+        let is_set = |flag: &&&str| session.run.request().has_option(flag);
+        let flag = DECLARED_FLAGS.iter().find(is_set).copied();
+        let flag = flag.or((self.kind != Kind::Systemd).then_some("as"));
+        if let Some(flag) = flag.or(self.directory().map(|_| "out")) {
+            return Err(CliError::usage(format!("--{flag} needs a LOCATION"))
+                .detail("without one, the schedule is that of backup: in the cluster file")
+                .fix("leave out the flag and change backup:, or name a LOCATION"));
         }
-        if self.kind == Kind::StaticPod {
-            command.extend([
-                "--metrics-listen".to_owned(),
-                self.metrics_listen.to_string(),
-            ]);
-        } else {
-            command.push("--once".to_owned());
+        for flag in OVERRULED_FLAGS.iter().filter(is_set) {
+            output.warn(format!(
+                "--{flag} has no effect, because backup: in the cluster file decides"
+            ));
         }
-        Ok(command)
+        ScheduleRequest::declared(backup).map_err(schedule_error)
     }
 
-    /// Returns the path of the status file. `copied` is the digest of the files copied to the host.
-    fn status_file(&self, command: &[String], copied: Sha256) -> Option<PathBuf> {
-        let mut digest = match self.kind {
-            Kind::Cronjob => return None,
-            Kind::Systemd => Sha256::default(),
-            // A pod reads credentials when it starts, so new ones must change its manifest.
-            Kind::StaticPod => copied,
+    /// Returns what the operator must know if the job goes to this machine, which is no member.
+    fn outsider_note(&self, has_file: bool) -> Result<String, CliError> {
+        let why = if has_file {
+            "No member of the cluster file has ssh:"
+        } else {
+            "There is no cluster file"
         };
-        digest.update(command.join("\0"));
-        Some(status_file(&digest.finish()))
+        let knows_members = has_file || !self.job.etcd.endpoints.is_empty();
+        let lack = if knows_members || operator_node().runs("etcd")? {
+            ""
+        } else {
+            " No etcd runs here, so its job will fail unless --endpoints names the members."
+        };
+        Ok(format!(
+            "{why}, so the schedule is installed only on this machine.{lack} To install it on the \
+             members, write a file that reaches them: etcdha discover USER@HOST"
+        ))
     }
 }
 
@@ -328,34 +322,84 @@ fn absolute(path: &Path) -> Result<PathBuf, CliError> {
         .map_err(|error| CliError::failed(format!("find {}", path.display())).cause(&error))
 }
 
-pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Outcome {
-    args.check(output)?;
-    let members = if args.kind == Kind::Cronjob || args.directory().is_some() {
-        None
-    } else {
-        hosts::choose(&args.nodes, session)?
-    };
-    let requests = args.requests(members.as_ref(), session)?;
+fn schedule_error(error: ScheduleError) -> CliError {
+    match error {
+        ScheduleError::File(error) => CliError::from(error),
+        ScheduleError::Refused(refusal) => CliError::refusal(refusal),
+        ScheduleError::Invalid(why) => CliError::usage(why),
+    }
+}
+
+fn requests(
+    schedule: &ScheduleRequest,
+    members: Option<&Members>,
+) -> Result<Vec<InstallRequest>, ScheduleError> {
+    match members {
+        Some(Members { spec, file, chosen }) => {
+            schedule.for_members(spec, file, &Vec::from_iter(chosen), &[])
+        }
+        None => Ok(vec![schedule.for_this_machine()?]),
+    }
+}
+
+fn print(requests: &[InstallRequest], output: &Output) -> Outcome {
     let texts = requests.iter().map(rendered).collect::<Result<Vec<_>, _>>();
     let texts = texts.map_err(|error| CliError::usage(error.to_string()))?;
+    let texts: Vec<_> = texts.into_iter().flatten().map(|(_, text)| text).collect();
+    output.raw(&texts.join("---\n"))?;
+    Ok(ExitCode::Done)
+}
+
+/// Takes the declared schedule from the hosts that should no longer have it.
+fn add_leftovers(
+    Members { spec, .. }: &Members,
+    plan: &mut Plan,
+    context: &mut Context,
+) -> Result<(), CliError> {
+    let steps = plan_leftovers(spec, &Vec::from_iter(&spec.absent))?;
+    let nodes = spec.members.iter().chain(&spec.absent);
+    let nodes = nodes.filter(|it| steps.iter().any(|step| step.on == (&it.name).into()));
+    context.nodes.extend(spec.nodes(nodes));
+    plan.steps.extend(steps);
+    Ok(())
+}
+
+pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Outcome {
+    let file = cluster_source::read(session)?;
+    let schedule = args.schedule(file.as_ref(), session, output)?;
+    args.check(&schedule, output)?;
+    let only_writes = args.kind == Kind::Cronjob || args.directory().is_some();
+    let members = if only_writes {
+        None
+    } else {
+        hosts::choose(&args.nodes, schedule.is_declared, session)?
+    };
+    let requests = requests(&schedule, members.as_ref()).map_err(schedule_error)?;
     if args.prints() {
-        let texts: Vec<_> = texts.into_iter().flatten().map(|(_, text)| text).collect();
-        output.raw(&texts.join("---\n"))?;
-        return Ok(ExitCode::Done);
+        return print(&requests, output);
     }
-    let context = Context {
+    let mut context = Context {
         nodes: requests.iter().map(|it| it.node.clone()).collect(),
         hosts: session.hosts(),
         ..Context::default()
     };
-    let mut hosts = Vec::new();
-    for (request, texts) in requests.into_iter().zip(texts) {
-        let observed = observe(&request).map_err(CliError::from)?;
-        hosts.push((request, texts, observed));
+    let hosts = observe_all(requests).map_err(schedule_error)?;
+    let mut plan = plan(&hosts, args.wait).map_err(CliError::refusal)?;
+    if !plan.is_empty() {
+        if members.is_none() && !only_writes {
+            plan.notes.push(args.outsider_note(file.is_some())?);
+        }
+        plan.notes.extend(schedule.warnings());
+    }
+    if let Some(members) = members
+        .as_ref()
+        .filter(|_| schedule.is_declared && args.nodes.is_empty())
+    {
+        add_leftovers(members, &mut plan, &mut context)?;
     }
     let scope = members.map(|members| Scope::cluster(&members.spec));
     let change = Change {
-        plan: plan(&hosts, args.wait).map_err(CliError::refusal)?,
+        plan,
         args: args.change,
         run: &session.run,
         scope: scope.unwrap_or_default().and("snapshot-schedule"),
@@ -364,13 +408,11 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
         Changed::DryRun => {}
         Changed::Nothing => output.note("It is in place already."),
         Changed::Applied(_) => {
-            output.note(
-                if args.kind == Kind::Cronjob || args.directory().is_some() {
-                    "The files of the schedule are written."
-                } else {
-                    "The schedule is installed."
-                },
-            );
+            output.note(if only_writes {
+                "The files of the schedule are written."
+            } else {
+                "The schedule is installed."
+            });
             output.note(format!("Next: {}", next_commands(&hosts)));
         }
     }

@@ -21,9 +21,9 @@ use crate::cli::session::Session;
 
 /// Stop and remove a snapshot schedule, and keep its snapshots
 ///
-/// It removes the systemd units or the static pod, and the credentials that `snapshot schedule
-/// install` has copied to the hosts. A host that has left the cluster file is named as for ssh.
-/// Delete a CronJob with kubectl instead. `etcdha undo` puts the schedule back.
+/// It removes the systemd units or the static pod, a continuous backup, and the files that
+/// `snapshot schedule install` has copied to the hosts. A host that has left the cluster file is
+/// named as for ssh. Delete a CronJob with kubectl instead. `etcdha undo` puts the schedule back.
 ///
 /// Examples:
 ///   $ etcdha snapshot schedule remove
@@ -61,6 +61,12 @@ pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outc
                  that node, without state: absent."
             ));
         }
+    }
+    if !plan.is_empty() && spec.as_ref().is_some_and(|spec| spec.backup.is_some()) {
+        plan.notes.push(
+            "The cluster file has backup:, so etcdha apply installs that schedule again."
+                .to_owned(),
+        );
     }
     let scope = spec.as_deref().map(Scope::cluster);
     let change = Change {

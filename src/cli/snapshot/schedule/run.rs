@@ -10,6 +10,7 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::schedule::{Cadence, LastRun, Metrics, Share};
 use etcdha_model::SnapshotLocation;
 use etcdha_workflow::run::Run;
+use etcdha_workflow::snapshot::files::is_elsewhere;
 use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
 use etcdha_workflow::snapshot::schedule::{Telemetry, last_saved, record_run};
 use etcdha_workflow::snapshot::store::{PruneRequest, SnapshotListing, State, list_snapshots};
@@ -78,7 +79,7 @@ pub(super) struct RunArgs {
 }
 
 /// Validates the name, which is used as a prefix of file names.
-fn cluster_name(text: &str) -> Result<String, &'static str> {
+pub(super) fn cluster_name(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.contains('/') || text.contains(char::is_control) {
         return Err("expected the name from the cluster file, such as prod");
     }
@@ -103,8 +104,20 @@ impl RunArgs {
             jitter_seconds: self.job.jitter().unwrap_or_default().as_secs(),
             snapshot: saved.map(|saved| saved.location.to_string()),
             error,
+            files: saved.and_then(|saved| saved.record.files.clone()),
+            is_elsewhere: saved.and_then(|saved| self.is_elsewhere(saved)),
         };
         record_run(path, &run).map_err(CliError::from)
+    }
+
+    /// Returns whether the snapshot or one of its copies is off the cluster's hosts, if that is known.
+    fn is_elsewhere(&self, saved: &Saved) -> Option<bool> {
+        let (endpoint, cluster) = (self.job.store.endpoint(), &saved.record.cluster);
+        let places = [&saved.location].into_iter().chain(&saved.copies);
+        let found = places.map(|place| is_elsewhere(place, endpoint.as_deref(), cluster));
+        let found: Vec<_> = found.collect();
+        let best = [Some(true), None].into_iter().find(|it| found.contains(it));
+        best.unwrap_or(Some(false))
     }
 
     /// Records an error that ends the command before its first run.
@@ -150,7 +163,7 @@ pub(super) fn run(args: &RunArgs, session: &Session, output: &Output) -> Outcome
 }
 
 /// Returns the name of the lock that allows one run at a time per destination.
-fn lock_name(place: &SnapshotLocation) -> String {
+pub(super) fn lock_name(place: &SnapshotLocation) -> String {
     let place = place.to_string();
     let place = place.trim_end_matches('/');
     let known = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };

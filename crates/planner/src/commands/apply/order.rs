@@ -95,14 +95,14 @@ pub fn of_apply(
     phases.extend(restart);
     phases.push(Work::Nodes(Stage::RestoreApiservers));
     phases.extend(healthy);
-    if request.add.existing.no_restart {
-        return Ok(phases);
+    if !request.add.existing.no_restart {
+        let changes = etcd_changes::due(inventory, options)?;
+        // The plan that creates a cluster has announced neither an upgrade nor its snapshot.
+        if !(request.is_new && changes.contains(&EtcdChange::Release)) {
+            phases.extend(changes.into_iter().map(Work::Turns));
+        }
     }
-    let changes = etcd_changes::due(inventory, options)?;
-    // The plan that creates a cluster has announced neither an upgrade nor its snapshot.
-    if !(request.is_new && changes.contains(&EtcdChange::Release)) {
-        phases.extend(changes.into_iter().map(Work::Turns));
-    }
+    phases.push(Work::Hosts(HostStage::Schedule));
     Ok(phases)
 }
 

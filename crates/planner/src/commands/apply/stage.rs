@@ -58,6 +58,8 @@ pub enum HostStage {
     SpreadDns,
     /// Resets the host of an absent node, and deletes its Node.
     Reset(NodeName),
+    /// Installs, updates or removes the schedule of `backup:`.
+    Schedule,
 }
 
 impl Stage {

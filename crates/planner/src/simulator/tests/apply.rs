@@ -281,7 +281,8 @@ fn one_run_changes_the_members_and_then_the_release() {
     inventory.declared.as_mut().unwrap().etcd = etcd.clone();
     let all = phases(&inventory, false);
     assert!(all.iter().any(|work| matches!(work, Work::Add(_))));
-    assert!(all.ends_with(&[EtcdChange::Release, EtcdChange::Settings].map(Work::Turns)));
+    let [release, settings] = [EtcdChange::Release, EtcdChange::Settings].map(Work::Turns);
+    assert!(all.ends_with(&[release, settings, Work::Hosts(HostStage::Schedule)]));
 
     let announce = |etcd: &EtcdSpec, earlier: &[Step]| {
         upgrade_announcement(&inventory, &upgrade_to(etcd), &Options::default(), earlier)

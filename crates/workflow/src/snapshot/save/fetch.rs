@@ -3,19 +3,17 @@
 //! Invariant: memory is bounded. Network and disk each have a thread, with a short queue of chunks
 //! between them, so neither waits for the other.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection};
 use etcdha_formats::snapshot::{ReceiveError, Received, Receiver};
 use etcdha_host::files::FileError;
+use etcdha_host::scratch;
 use etcdha_host::staged::{Spool, StagedFile};
-use etcdha_host::{scratch, space};
-use etcdha_model::bytes;
 use tokio::sync::mpsc;
 
 use super::choose::Candidate;
-use super::target::RESERVED_BYTES;
+use super::reserve::Reserve;
 
 /// How many chunks of 32 KiB may be queued for the disk.
 const QUEUE_CHUNKS: usize = 128;
@@ -42,6 +40,13 @@ impl SpoolAt {
         match self {
             Self::Beside(path) => StagedFile::begin(path, MODE).map(Spool::Named),
             Self::Within(directory) => scratch::unnamed(directory).map(Spool::Unnamed),
+        }
+    }
+
+    fn directory(&self) -> &Path {
+        match self {
+            Self::Beside(path) => path.parent().unwrap_or(path),
+            Self::Within(directory) => directory,
         }
     }
 
@@ -97,6 +102,7 @@ pub(super) async fn fetch(
     candidate: &Candidate,
     access: &ClusterAccess,
     at: &SpoolAt,
+    reserve: &Reserve,
     progress: &(dyn Fn(Transfer) + Send + Sync),
 ) -> Result<(Spool, Received), FetchError> {
     let connection = Connection::open(&candidate.endpoint, access).await?;
@@ -115,7 +121,7 @@ pub(super) async fn fetch(
                 let total = received.saturating_add(chunk.remaining);
                 if limit.is_none() {
                     // The database may have outgrown the free space since its size was checked.
-                    if let Err(error) = ensure_free_space(at, total) {
+                    if let Err(error) = reserve.ensure_fits(at.directory(), at.path(), total) {
                         break Err(error.into());
                     }
                     limit = Some(total.saturating_add(DIGEST_BYTES));
@@ -152,24 +158,6 @@ pub(super) async fn fetch(
             source,
         }),
     }
-}
-
-/// Keeps some space free: a full disk stops every program that writes to it, possibly an etcd.
-fn ensure_free_space(at: &SpoolAt, needed: u64) -> Result<(), FileError> {
-    let directory = match at {
-        SpoolAt::Beside(path) => path.parent().unwrap_or(path),
-        SpoolAt::Within(directory) => directory,
-    };
-    let free = space::free_bytes(directory)?;
-    if needed.saturating_add(RESERVED_BYTES) <= free {
-        return Ok(());
-    }
-    let why = format!("{} free, {} needed", bytes(free), bytes(needed));
-    Err(FileError {
-        action: "write",
-        path: at.path().to_owned(),
-        source: io::Error::new(io::ErrorKind::StorageFull, why),
-    })
 }
 
 fn write(

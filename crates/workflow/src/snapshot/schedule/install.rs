@@ -7,17 +7,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_formats::snapshot::schedule::{FollowerStatus, LastRun};
 use etcdha_host::HostPath;
 use etcdha_host::node::Node;
 use etcdha_inventory::{MANIFEST_DIR, Schedule};
 use etcdha_manifest::snapshot_job::{
-    SnapshotJob, SnapshotJobError, is_ours, render_cron_job, render_static_pod, render_units,
+    SnapshotJob, SnapshotJobError, is_declared, is_ours, render_cron_job, render_follower,
+    render_static_pod, render_units,
 };
 use etcdha_model::RefusalId;
 use etcdha_plan::{
-    Action, CopySecret, FileExpectation, FirstSnapshot, Plan, RemoveFile, SetService, Step, Target,
-    WriteFile,
+    Action, CopySecret, FileExpectation, FileToPut, FirstSegment, FirstSnapshot, Plan, PutFiles,
+    RemoveFile, SetService, Step, Target, WriteFile,
 };
 use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE};
 
@@ -27,6 +28,7 @@ use crate::hosts::program::HostProgram;
 
 pub(crate) const SERVICE: &str = "etcdha-snapshot.service";
 pub(crate) const TIMER: &str = Schedule::TIMER;
+pub(crate) const FOLLOWER: &str = Schedule::FOLLOWER;
 pub(crate) const POD: &str = "etcdha-snapshot.yaml";
 
 /// Where the Debian package has its units.
@@ -36,6 +38,12 @@ pub(crate) const PACKAGED_UNITS: &str = "/lib/systemd/system";
 pub(crate) fn timer_link() -> PathBuf {
     let units = Path::new(JobFile::Systemd.default_directory());
     units.join("timers.target.wants").join(TIMER)
+}
+
+/// Returns the link by which the follower is enabled.
+pub(crate) fn follower_link() -> PathBuf {
+    let units = Path::new(JobFile::Systemd.default_directory());
+    units.join("multi-user.target.wants").join(FOLLOWER)
 }
 
 /// Returns how a plan's sentences name a host.
@@ -98,6 +106,20 @@ pub struct InstallRequest {
     pub copies: Vec<CopySecret>,
     /// Where the job records its last run; a CronJob has no host to keep that.
     pub status_file: Option<PathBuf>,
+    /// The service of a continuous backup.
+    pub follower: Option<Follower>,
+    /// The archive with the files of the other hosts, if the job has one.
+    pub carried: Option<PathBuf>,
+    /// That archive, if the host lacks it.
+    pub new_archive: Option<FileToPut>,
+}
+
+/// The service of a continuous backup.
+#[derive(Clone, Debug)]
+pub struct Follower {
+    pub command: Vec<String>,
+    /// Where it records how far it has come.
+    pub status_file: PathBuf,
 }
 
 impl InstallRequest {
@@ -116,7 +138,11 @@ pub fn rendered(request: &InstallRequest) -> Result<Vec<(&'static str, String)>,
         JobFile::CronJob => vec![render_cron_job(&request.job)?],
         JobFile::StaticPod => vec![render_static_pod(&request.job)?],
     };
-    Ok(request.file.names().iter().copied().zip(texts).collect())
+    let mut files: Vec<_> = request.file.names().iter().copied().zip(texts).collect();
+    if let Some(follower) = &request.follower {
+        files.push((FOLLOWER, render_follower(&request.job, &follower.command)?));
+    }
+    Ok(files)
 }
 
 /// A host's request, its rendered files, and its state.
@@ -139,6 +165,7 @@ pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
             let program = observed.program.as_ref();
             let note = program.and_then(|program| program.note(request.program()));
             notes.extend(note.map(|note| format!("{label}: {note}")));
+            notes.extend(takeover_note(host).map(|note| format!("{label}: {note}")));
             if !observed.can_run {
                 notes.push(format!(
                     "{label}: etcdha can't start this job, so it is untested; run it once yourself"
@@ -211,10 +238,75 @@ enum Phase {
     Program,
     Files,
     Run,
+    Follow,
     Start,
+    Clean,
+}
+
+/// Warns if a declared schedule replaces one that was installed by hand, or the other way round.
+fn takeover_note((request, _, observed): &ScheduleHost) -> Option<&'static str> {
+    let installed = observed.files.get(&request.directory.join(SERVICE))?;
+    match (
+        is_declared(&String::from_utf8_lossy(installed)),
+        request.job.is_declared,
+    ) {
+        (false, true) => Some("backup: in the cluster file replaces the schedule that is there"),
+        (true, false) => Some(
+            "this replaces the schedule of backup: in the cluster file. Delete that section, or \
+             etcdha apply will put it back",
+        ),
+        _ => None,
+    }
 }
 
 fn actions(host: &ScheduleHost, wait: Duration) -> Result<Vec<(Phase, Action)>, Refusal> {
+    let mut actions = job_actions(host, wait)?;
+    let changes = actions
+        .iter()
+        .any(|(phase, _)| matches!(phase, Phase::Program | Phase::Files));
+    actions.extend(follower_actions(host, changes, wait));
+    let outdated = host.2.outdated.iter().cloned();
+    actions.extend(outdated.map(|action| (Phase::Clean, action)));
+    Ok(actions)
+}
+
+/// Like the timer, the follower is enabled only after it was seen to work.
+fn follower_actions(host: &ScheduleHost, changes: bool, wait: Duration) -> Vec<(Phase, Action)> {
+    let (request, _, observed) = host;
+    let mut actions = Vec::new();
+    let set = |runs| {
+        Action::SetService(SetService {
+            unit: FOLLOWER.to_owned(),
+            runs,
+            at_boot: true,
+        })
+    };
+    let has_worked = |follower: &Follower| {
+        let status = observed.files.get(&follower.status_file);
+        let status = status.and_then(|bytes| FollowerStatus::parse(bytes).ok());
+        status.is_some_and(|status| status.saved_revision.is_some() && status.error.is_none())
+    };
+    let follower = request.follower.as_ref().filter(|_| observed.can_run);
+    if !changes && observed.follower_is_on && follower.is_some_and(has_worked) {
+        return actions;
+    }
+    // It stops before its unit is replaced, so that a rollback starts the old one again.
+    if observed.follower_is_on || (follower.is_none() && observed.has_follower) {
+        actions.push((Phase::Stop, set(false)));
+    }
+    if let Some(follower) = follower {
+        let start = FirstSegment {
+            service: FOLLOWER.to_owned(),
+            status_file: follower.status_file.clone(),
+            deadline_seconds: wait.as_secs(),
+        };
+        actions.push((Phase::Follow, Action::FirstSegment(start)));
+        actions.push((Phase::Start, set(true)));
+    }
+    actions
+}
+
+fn job_actions(host: &ScheduleHost, wait: Duration) -> Result<Vec<(Phase, Action)>, Refusal> {
     let (request, _, observed) = host;
     if let Some(program) = &observed.program {
         program.ensure_installable(&request.node.name, request.program())?;
@@ -222,7 +314,14 @@ fn actions(host: &ScheduleHost, wait: Duration) -> Result<Vec<(Phase, Action)>, 
     let program = observed.program.as_ref().and_then(HostProgram::step);
     let program = program.map(|step| (Phase::Program, Action::InstallProgram(step.clone())));
     let copies = request.copies.iter().cloned().map(Action::CopySecret);
-    let files = copies.chain(writes(host)?).map(|it| (Phase::Files, it));
+    let archive = request.new_archive.clone().map(|archive| {
+        let what = "the other hosts' files, encrypted for the backups";
+        Action::PutFiles(PutFiles::new(what, vec![archive]))
+    });
+    let files = copies
+        .chain(archive)
+        .chain(writes(host)?)
+        .map(|it| (Phase::Files, it));
     let mut actions: Vec<_> = program.into_iter().chain(files).collect();
     let Some(status_file) = request.status_file.as_ref().filter(|_| observed.can_run) else {
         return Ok(actions);
@@ -316,8 +415,13 @@ fn foreign(path: &HostPath) -> Refusal {
 /// The commands that the operator should run next.
 pub fn next_commands(hosts: &[ScheduleHost]) -> &'static str {
     let untested = hosts.iter().find(|(.., observed)| !observed.can_run);
+    let is_continuous = untested.is_some_and(|(request, ..)| request.follower.is_some());
     match untested.map(|(request, ..)| request.file) {
         None => "etcdha status warns if a run fails or is overdue",
+        Some(JobFile::Systemd) if is_continuous => {
+            "systemctl daemon-reload && systemctl start etcdha-snapshot.service && \
+             systemctl enable --now etcdha-snapshot.timer etcdha-follow.service"
+        }
         Some(JobFile::Systemd) => {
             "systemctl daemon-reload && systemctl start etcdha-snapshot.service && \
              systemctl enable --now etcdha-snapshot.timer"

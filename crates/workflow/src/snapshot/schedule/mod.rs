@@ -1,20 +1,31 @@
 //! Scheduled snapshots: installs and removes the job's files, and reports on its runs.
 
+mod declared;
 mod host_files;
 mod install;
+mod job;
 mod observe;
 mod remove;
+mod request;
 mod telemetry;
 #[cfg(test)]
 mod tests;
 
-pub use host_files::{COPIED_NAMES, HostFiles, HostFilesError};
+pub use declared::plan_leftovers;
+#[cfg(test)]
+use host_files::HostFiles;
+pub use host_files::ScheduleError;
 #[cfg(test)]
 pub(crate) use install::ScheduleHost;
+pub(crate) use install::{
+    FOLLOWER, PACKAGED_UNITS, POD, SERVICE, TIMER, follower_link, timer_link,
+};
 pub use install::{InstallRequest, JobFile, next_commands, plan, rendered};
-pub(crate) use install::{PACKAGED_UNITS, POD, SERVICE, TIMER, timer_link};
+pub use job::{JobAccess, JobSettings, default_jitter};
 #[cfg(test)]
 pub(crate) use observe::Observed;
-pub use observe::observe;
+pub use observe::observe_all;
+pub(crate) use remove::removal_from_leaving;
 pub use remove::{InstalledSchedule, find_installed, plan_removal};
+pub use request::{ENVIRONMENT_FILE, METRICS_LISTEN, ScheduleRequest};
 pub use telemetry::{Telemetry, last_saved, record_run};

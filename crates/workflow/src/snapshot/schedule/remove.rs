@@ -12,8 +12,10 @@ use etcdha_manifest::snapshot_job::is_ours;
 use etcdha_model::{NodeName, RefusalId};
 use etcdha_plan::{Action, Plan, SetService, Step, StopService};
 
-use super::host_files::{COPIED_NAMES, COPIES};
-use super::install::{JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, host_label, timer_link};
+use super::host_files::{COPIED_NAMES, COPIES, carried_on};
+use super::install::{
+    FOLLOWER, JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, follower_link, host_label, timer_link,
+};
 use crate::Refusal;
 use crate::hosts::files::removal;
 
@@ -25,12 +27,16 @@ pub struct InstalledSchedule {
     pub(super) is_controllable: bool,
     /// True if the timer starts at boot.
     pub(super) timer_is_enabled: bool,
+    /// True if the follower of a continuous backup starts at boot.
+    pub(super) follower_is_enabled: bool,
     /// The units that run or are being started.
     pub(super) running: Vec<&'static str>,
     /// The steps that remove the units and the manifest which etcdha has written.
     pub(super) job_files: Vec<Action>,
     /// The steps that remove the files which were copied for the job.
     pub(super) copies: Vec<Action>,
+    /// The steps that remove the archives with the files of the other hosts.
+    pub(super) archives: Vec<Action>,
     /// A file that has the name of one of the job's, but was written by somebody else.
     pub(super) foreign: Option<PathBuf>,
 }
@@ -46,12 +52,14 @@ pub fn find_installed(node: &Node) -> Result<InstalledSchedule, FileError> {
         name: node.name.clone(),
         is_controllable: systemd::is_controllable(&node.host)?,
         timer_is_enabled: false,
+        follower_is_enabled: false,
         running: Vec::new(),
         job_files: Vec::new(),
         copies: Vec::new(),
+        archives: Vec::new(),
         foreign: None,
     };
-    for unit in [TIMER, SERVICE] {
+    for unit in [TIMER, SERVICE, FOLLOWER] {
         // systemctl can't stop a unit that has no file.
         let is_packaged = stat::exists(node.path(PACKAGED_UNITS).join(unit))?;
         if !is_packaged && !stat::exists(node.path(units).join(unit))? {
@@ -59,12 +67,15 @@ pub fn find_installed(node: &Node) -> Result<InstalledSchedule, FileError> {
         }
         if unit == TIMER {
             found.timer_is_enabled = stat::link_at(node.path(timer_link()))?.is_some();
+        } else if unit == FOLLOWER {
+            found.follower_is_enabled = stat::link_at(node.path(follower_link()))?.is_some();
         }
         if found.is_controllable && !systemd::unit_state(&node.host, unit)?.is_idle() {
             found.running.push(unit);
         }
     }
-    for path in [units.join(TIMER), units.join(SERVICE), manifests.join(POD)] {
+    let job_files = [TIMER, SERVICE, FOLLOWER].map(|unit| units.join(unit));
+    for path in job_files.into_iter().chain([manifests.join(POD)]) {
         match files::read_optional(node.path(&path))? {
             Some(bytes) if is_ours(&String::from_utf8_lossy(&bytes)) => {
                 found.job_files.extend(removal(node, &path)?);
@@ -77,7 +88,30 @@ pub fn find_installed(node: &Node) -> Result<InstalledSchedule, FileError> {
         let path = Path::new(COPIES).join(name);
         found.copies.extend(removal(node, &path)?);
     }
+    for path in carried_on(node)? {
+        found.archives.extend(removal(node, &path)?);
+    }
     Ok(found)
+}
+
+/// Returns the steps that take its schedule from a host that leaves. A job that somebody else has
+/// written stays as it is.
+pub(crate) fn removal_from_leaving(node: &Node) -> Result<Vec<Action>, FileError> {
+    let found = find_installed(node)?;
+    let is_ours = found.foreign.is_none();
+    Ok(if is_ours { found.actions() } else { Vec::new() })
+}
+
+impl InstalledSchedule {
+    /// The credentials go last, so that no job is left that fails for lack of them.
+    fn actions(&self) -> Vec<Action> {
+        let files = self
+            .job_files
+            .iter()
+            .chain(&self.archives)
+            .chain(&self.copies);
+        stops(self).into_iter().chain(files.cloned()).collect()
+    }
 }
 
 /// Plans the removal of what was found. It is a pure function.
@@ -97,8 +131,7 @@ pub fn plan_removal(hosts: &[InstalledSchedule]) -> Result<Plan, Refusal> {
             let fix = "stop and remove that job yourself, or name only the other nodes";
             return Err(Refusal::new(RefusalId::FileExists, what, fix));
         }
-        // The credentials go last, so that no job is left that fails for lack of them.
-        let actions = [stops(host), host.job_files.clone(), host.copies.clone()].concat();
+        let actions = host.actions();
         changed.extend((!actions.is_empty()).then_some(label));
         let steps = actions.into_iter().map(|it| Step::new(&host.name, it));
         plan.steps.extend(steps);
@@ -118,19 +151,32 @@ pub fn plan_removal(hosts: &[InstalledSchedule]) -> Result<Plan, Refusal> {
     Ok(plan)
 }
 
-/// Returns the steps that stop the timer, and then a run that is under way.
+/// Returns the steps that stop the timer, and then a run that is under way and the follower.
 fn stops(host: &InstalledSchedule) -> Vec<Action> {
     if !host.is_controllable {
         // The operator runs these when the units are gone, and `systemctl disable` no longer works.
-        let commands = vec![
-            format!("systemctl stop {TIMER}"),
-            format!("rm -f {}", timer_link().display()),
-            "systemctl daemon-reload".to_owned(),
-        ];
-        let stop = Action::StopService(StopService { commands });
-        return Vec::from_iter(host.timer_is_enabled.then_some(stop));
+        let mut commands = Vec::new();
+        for (unit, is_enabled, link) in [
+            (TIMER, host.timer_is_enabled, timer_link()),
+            (FOLLOWER, host.follower_is_enabled, follower_link()),
+        ] {
+            if is_enabled {
+                commands.push(format!("systemctl stop {unit}"));
+                commands.push(format!("rm -f {}", link.display()));
+            }
+        }
+        if commands.is_empty() {
+            return Vec::new();
+        }
+        commands.push("systemctl daemon-reload".to_owned());
+        return vec![Action::StopService(StopService { commands })];
     }
-    let units = [(TIMER, host.timer_is_enabled), (SERVICE, false)].into_iter();
+    let units = [
+        (TIMER, host.timer_is_enabled),
+        (SERVICE, false),
+        (FOLLOWER, host.follower_is_enabled),
+    ];
+    let units = units.into_iter();
     let due = units.filter(|(unit, is_enabled)| *is_enabled || host.running.contains(unit));
     let stop = |(unit, at_boot): (&str, bool)| {
         Action::SetService(SetService {

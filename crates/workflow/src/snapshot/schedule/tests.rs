@@ -39,10 +39,14 @@ fn host(name: &str, file: JobFile) -> ScheduleHost {
             secret: None,
             metrics: None,
             limits: ResourceList::default(),
+            is_declared: false,
         },
         directory: file.default_directory().into(),
         copies: Vec::new(),
         status_file: Some(status_file(&[0; 32])),
+        follower: None,
+        carried: None,
+        new_archive: None,
     };
     let program = HostProgram::Install(InstallProgram {
         path: "/usr/local/bin/etcdha".into(),
@@ -79,6 +83,8 @@ fn last_run(error: Option<&str>) -> LastRun {
         jitter_seconds: 300,
         snapshot: None,
         error: error.map(str::to_owned),
+        files: None,
+        is_elsewhere: None,
     }
 }
 
@@ -126,6 +132,40 @@ fn a_job_runs_again_unless_it_is_known_to_work() {
 }
 
 #[test]
+fn a_follower_is_enabled_after_it_has_worked_and_goes_with_its_flag() {
+    let follower = install::Follower {
+        command: vec!["/usr/local/bin/etcdha".into()],
+        status_file: status_file(&[1; 32]),
+    };
+    let mut host = installed(JobFile::Systemd, None);
+    host.0.follower = Some(follower.clone());
+    host.1 = rendered(&host.0).unwrap();
+    let start = [
+        "m1 start etcdha-follow.service and see it work (≤ 10m)",
+        "m1 enable and start etcdha-follow.service",
+    ];
+    let new = steps(std::slice::from_ref(&host));
+    let write = "m1 write etcdha-follow.service";
+    assert_eq!(new[1..], [write, RUN, start[0], START, start[1]]);
+
+    let unit = host.0.directory.join(FOLLOWER);
+    host.2.files.insert(unit, host.1[2].1.clone().into());
+    (host.2.has_follower, host.2.follower_is_on) = (true, true);
+    let stop = "m1 stop and disable etcdha-follow.service";
+    assert_eq!(
+        steps(std::slice::from_ref(&host)),
+        [stop, start[0], start[1]]
+    );
+    let status = r#"{"updatedAt": "2026-02-03T06:00:00Z", "savedRevision": 7}"#;
+    host.2.files.insert(follower.status_file, status.into());
+    assert_eq!(steps(std::slice::from_ref(&host)), [""; 0]);
+
+    host.0.follower = None;
+    host.1.pop();
+    assert_eq!(steps(&[host]), [stop]);
+}
+
+#[test]
 fn a_changed_pod_is_not_credited_with_an_earlier_run() {
     let mut host = installed(JobFile::StaticPod, None);
     assert_eq!(steps(std::slice::from_ref(&host)), [""; 0]);
@@ -162,7 +202,7 @@ fn a_file_is_copied_only_to_a_host_that_lacks_it_and_stays_out_of_the_plan() {
         files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
         files::write_atomic(path, b"hush", 0o600).unwrap();
     };
-    let Err(HostFilesError::Refused(refusal)) = provide() else {
+    let Err(ScheduleError::Refused(refusal)) = provide() else {
         panic!("nobody has the file");
     };
     assert_eq!(refusal.id.as_str(), "schedule-file-missing");

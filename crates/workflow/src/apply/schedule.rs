@@ -1,0 +1,110 @@
+//! The phase of `apply` that keeps the schedule of `backup:` in step with the cluster's hosts.
+
+use std::time::Duration;
+
+use etcdha_inventory::nodes::{AbsentHost, ClusterNodes};
+use etcdha_model::{BackupSpec, RefusalId};
+use etcdha_plan::Plan;
+
+use super::ApplyRequest;
+use crate::snapshot::schedule::{
+    self, ScheduleError, ScheduleRequest, observe_all, plan_leftovers,
+};
+use crate::{ObserveError, Refusal};
+
+/// The longest wait for the first snapshot on each host.
+const WAIT: Duration = Duration::from_secs(600);
+
+/// Refuses a schedule that the hosts of a cluster which does not exist yet could not get.
+pub(super) fn check_bare_hosts(request: &ApplyRequest) -> Result<(), ObserveError> {
+    let Some(backup) = request
+        .spec
+        .backup
+        .as_ref()
+        .filter(|_| !request.is_restoring)
+    else {
+        return Ok(());
+    };
+    let checked =
+        ScheduleRequest::declared(backup).and_then(|it| it.check_bare_hosts(&request.spec));
+    checked.map_err(observe_error)
+}
+
+/// Plans the phase. With `is_prediction`, the facts are from before the first phase.
+pub(super) fn plan(
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+    is_prediction: bool,
+) -> Result<Plan, ObserveError> {
+    let spec = &request.spec;
+    let installation = spec.backup.as_ref();
+    let installation = installation.map(|backup| install(request, backup, facts, is_prediction));
+    let mut plan = match installation.transpose() {
+        Ok(plan) => plan.unwrap_or_default(),
+        // A cluster that is back matters more than its next backup.
+        Err(ObserveError::Refused(refusal)) if request.is_restoring => {
+            return Ok(Plan {
+                notes: vec![format!(
+                    "No backups are scheduled, because {}. To schedule them, {}. Then run: etcdha \
+                     snapshot schedule install",
+                    refusal.what, refusal.fix
+                )],
+                ..Plan::default()
+            });
+        }
+        Err(error) => return Err(error),
+    };
+    if request.is_restoring {
+        return Ok(plan);
+    }
+    // The hosts that are still nodes lose their schedules when they are reset.
+    let absent = facts.absent.iter().filter(|it| it.host == AbsentHost::Bare);
+    let absent: Vec<_> = absent.map(|it| &it.member).collect();
+    let removals = plan_leftovers(spec, &absent)?;
+    let is_present = |name: &str| spec.members.iter().any(|it| it.name.as_str() == name);
+    if spec.backup.is_none() && removals.iter().any(|step| is_present(step.on.name())) {
+        plan.notes.push(
+            "The scheduled backups end, because the cluster file no longer has backup:. The \
+             snapshots are kept."
+                .to_owned(),
+        );
+    }
+    plan.steps.extend(removals);
+    Ok(plan)
+}
+
+fn install(
+    request: &ApplyRequest,
+    backup: &BackupSpec,
+    facts: &ClusterNodes,
+    is_prediction: bool,
+) -> Result<Plan, ObserveError> {
+    let (spec, reachable) = (&request.spec, facts.names());
+    let mut chosen = spec.backup_hosts();
+    chosen.retain(|member| reachable.contains(&member.name));
+    let joining = facts
+        .masters()
+        .filter(|it| is_prediction && !it.has_apiserver());
+    let joining: Vec<_> = joining.map(|it| it.member.name.clone()).collect();
+    let declared = ScheduleRequest::declared(backup).map_err(observe_error)?;
+    let requests = declared.for_members(spec, &request.file, &chosen, &joining);
+    let hosts = requests.and_then(observe_all).map_err(observe_error)?;
+    let mut plan = schedule::plan(&hosts, WAIT)?;
+    if !plan.is_empty() {
+        plan.notes.extend(declared.warnings());
+        let difference = format!("The masters save backups to {}.", backup.location);
+        plan.differences.push(difference);
+    }
+    Ok(plan)
+}
+
+fn observe_error(error: ScheduleError) -> ObserveError {
+    match error {
+        ScheduleError::File(error) => error.into(),
+        ScheduleError::Refused(refusal) => refusal.into(),
+        ScheduleError::Invalid(why) => {
+            let fix = "correct backup: in the cluster file";
+            Refusal::new(RefusalId::ScheduleInvalid, why, fix).into()
+        }
+    }
+}
