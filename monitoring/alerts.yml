@@ -42,6 +42,13 @@ groups:
         annotations:
           summary: "{{ $labels.member }} has used {{ $value | humanizePercentage }} of its quota"
           description: "Run: etcdha doctor"
+      - alert: EtcdhaFollowerLags
+        expr: etcdha_backup_unsaved_seconds > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup on {{ $labels.node }} lags by {{ $value | humanizeDuration }}"
+          description: "Run: etcdha status"
       - alert: EtcdhaWarning
         expr: etcdha_findings{danger="warning"} > 0
         for: 30m

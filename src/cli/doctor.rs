@@ -161,6 +161,7 @@ impl Report for Examination {
             certificates: certificates.collect(),
             snapshots: json_runs(&self.snapshots),
             drills: json_runs(&self.drills),
+            backup_survives_total_loss: self.backup_survives,
         }
     }
 
@@ -170,6 +171,9 @@ impl Report for Examination {
             Style::Strong.paint(&self.name),
             self.verdict()
         ));
+        if self.backup_survives == Some(true) {
+            page.line("The last scheduled backup would survive the loss of all masters.");
+        }
         for group in grouped(&self.findings) {
             let style = match group.danger {
                 Danger::Critical => Style::Bad,

@@ -1,6 +1,6 @@
 //! The snapshot schedules of a host, and the runs of backup jobs.
 
-use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_formats::snapshot::schedule::{FollowerStatus, LastRun};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -15,11 +15,26 @@ pub struct Schedule {
     pub last_run: Option<LastRun>,
     pub service_failed: bool,
     pub timer_stopped: bool,
+    /// The service of its continuous backup, if one is enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follower: Option<Follower>,
+}
+
+/// The service of a continuous backup.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Follower {
+    /// What it has last recorded.
+    pub status: Option<FollowerStatus>,
+    /// True if systemd says that it does not run.
+    pub is_stopped: bool,
 }
 
 impl Schedule {
     /// The timer of a schedule under systemd.
     pub const TIMER: &str = "etcdha-snapshot.timer";
+    /// The service of a continuous backup.
+    pub const FOLLOWER: &str = "etcdha-follow.service";
 }
 
 /// A run of a backup job.

@@ -35,7 +35,7 @@ mod saved;
 pub mod tls_files;
 
 pub use apiserver::{ApiserverPod, ApiserverRow, EtcdServers, HeldLease, LeaseRow};
-pub use backups::{JobRun, Schedule};
+pub use backups::{Follower, JobRun, Schedule};
 pub use ca_copy::CaCopy;
 pub use certificates::{
     Certificates, ClientCertificate, Expiring, Expiry, OwnKubeconfig, PairState, PeerCa,

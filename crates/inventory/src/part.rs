@@ -40,6 +40,8 @@ pub enum Part {
     OwnKubeconfigs,
     HostCheck,
     Schedules,
+    /// The CAs and keys that a backup must match. It needs `Schedules`.
+    Signers,
     Drills,
     /// The receipts of earlier runs.
     Runs,

@@ -13,23 +13,29 @@ use etcdha_workflow::snapshot::inspect::{COPY_INSTEAD, COPY_LACKS, snapshot_veri
 use serde::Serialize;
 
 use super::hashkv;
-use super::source::{SourceArgs, open};
+use super::source::{SourceArgs, open, open_files};
+use super::total_loss::Verdict;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, bytes, count, counted, sanitize};
+use crate::cli::session::Session;
 
 /// Check whether a snapshot is intact and can be restored
 ///
 /// Checks the SHA-256, every page, the order of every tree, every revision, lease, member and meta
 /// entry. Names the offset of each defect. The rules are listed in docs/reference/snapshot-rules.md.
 ///
+/// It also decrypts the files beside the snapshot, checks their keys, and says whether the backup
+/// would survive the loss of all masters. The cluster file, if there is one, supplies today's CAs.
+///
 /// Examples:
 ///   $ etcdha snapshot verify backup.db
 ///   $ etcdha snapshot verify /mnt/old/member/snap/db --skip-hash-check
 ///   $ etcdha snapshot verify backup.db -o json | jq .restorable
 ///
-/// Exit codes: 0 it can be restored, 1 the file cannot be read, 5 it cannot be restored
+/// Exit codes: 0 it can be restored, 1 the file cannot be read, 5 it cannot be restored, or the
+/// files beside it are damaged
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct VerifyArgs {
@@ -55,6 +61,8 @@ pub(super) struct VerifyArgs {
 struct VerifyReport {
     place: SnapshotLocation,
     found: Verification,
+    /// It is missing for a snapshot that cannot be restored.
+    total_loss: Option<Verdict>,
 }
 
 impl VerifyReport {
@@ -87,6 +95,7 @@ impl Report for VerifyReport {
             free_percent: contents.map(free_percent),
             encryption_keys: self.encryption_keys().to_vec(),
             findings: found.findings.iter().map(finding).collect(),
+            total_loss: self.total_loss.as_ref().map(Verdict::document),
         }
     }
 
@@ -103,6 +112,9 @@ impl Report for VerifyReport {
         page.line(verdict(&self.place, found));
         if let Some(note) = encryption_keys_note(self.encryption_keys()) {
             page.line(sanitize(&note).into_owned());
+        }
+        if let Some(verdict) = &self.total_loss {
+            verdict.print(page, "It");
         }
         if found
             .findings
@@ -217,7 +229,7 @@ fn advice(found: &Verification) -> String {
     }
 }
 
-pub(super) fn run(args: &VerifyArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &VerifyArgs, session: &Session, output: &Output) -> Outcome {
     let options = VerifyOptions {
         skip_hash_check: args.skip_hash_check,
         count_live: true,
@@ -228,12 +240,18 @@ pub(super) fn run(args: &VerifyArgs, output: &Output) -> Outcome {
         Err(open_error) => return open_error.end(output),
     };
     let found = snapshot_verify(&source, options)?;
-    let report = VerifyReport {
+    let judge = || {
+        let open = || open_files(&args.source, &source);
+        Verdict::of_opened(&source, &args.source.store, session, open)
+    };
+    let total_loss = found.is_restorable().then(judge).transpose()?;
+    let is_good = total_loss.as_ref().is_some_and(|it| !it.is_damaged);
+    output.emit(&VerifyReport {
         place: source.location,
         found,
-    };
-    output.emit(&report)?;
-    Ok(if report.found.is_restorable() {
+        total_loss,
+    })?;
+    Ok(if is_good {
         ExitCode::Done
     } else {
         ExitCode::Problems

@@ -64,7 +64,7 @@ fn backups_are_examined(hosts: &Masters) -> Value {
     );
     let advice = "snapshot schedule install --as systemd /var/backups/etcd --keep-last 8";
     assert_has(&report.to_string(), advice);
-    etcdha(hosts, 0, &format!("{advice} --yes"));
+    etcdha(hosts, 0, &format!("{advice} --continuous --yes"));
     capture(&mut hosts.etcdha(&[
         "snapshot",
         "drill",
@@ -120,6 +120,13 @@ fn faults_are_ranked_and_an_alert_fires() {
         wait_for(&query.replace("$cluster", report["cluster"].as_str().unwrap()));
     }
     assert!(has_result(op, "ALERTS{alertstate='firing'}").is_err());
+    // A follower that hangs records nothing more.
+    shell(
+        hosts.host("e3"),
+        "systemctl kill --signal=STOP etcdha-follow; sed -i \
+         's/\"updatedAt\": \"[0-9]*/\"updatedAt\": \"2020/' /var/lib/etcdha/schedule/*.json",
+    );
+    wait_for("ALERTS{alertname='EtcdhaFollowerLags', node='e3'}");
     let put = "/usr/local/bin/etcdctl --endpoints https://127.0.0.1:2379 --cacert ca.pem --cert \
              admin-e2.pem --key admin-e2-key.pem put a b";
     shell(

@@ -151,6 +151,7 @@ async fn a_compressed_and_encrypted_snapshot_is_uploaded_and_restored() {
     restored_and_pruned(&fixture, &location, &identity, &saved);
     damage_is_reported(&fixture, &location, &identity, Path::new(&copy));
     a_wrong_identity_is_reported(&fixture, &location);
+    its_files_are_judged_and_pruned(&fixture, &location, &identity);
     assert!(
         is_empty(&fixture.scratch),
         "nothing is left of what was unpacked"
@@ -174,6 +175,7 @@ fn drilled(fixture: &Fixture, location: &str, identity: &str, saved: &Value) {
         let drill = json(&fixture.expect(0, &[&args[..], &more].concat()));
         assert_eq!(drill["proven"], true, "{drill}");
         assert_eq!(drill["snapshot"], location, "{drill}");
+        assert_eq!(drill["totalLoss"], verdict_of_list(fixture), "{drill}");
         assert_eq!(drill["revision"], saved["record"]["revision"], "{drill}");
     }
     let args = [
@@ -227,7 +229,7 @@ fn restored_and_pruned(fixture: &Fixture, location: &str, identity: &str, saved:
     assert!(text.stdout.contains("kept: last"), "{}", text.stdout);
     assert_eq!(
         fixture.store.keys("prod").len(),
-        2,
+        3,
         "and the orphaned record is gone"
     );
 }
@@ -279,6 +281,45 @@ fn damage_is_reported(fixture: &Fixture, location: &str, identity: &str, copy: &
     fixture.store.put(&record_key, &record);
     fixture.store.put(key, copy);
     fixture.expect(0, &["snapshot", "verify", location, "--identity", identity]);
+}
+
+fn verdict_of_list(fixture: &Fixture) -> Value {
+    json(&fixture.expect(0, &["snapshot", "list", PREFIX, "-o", "json"]))["totalLoss"].take()
+}
+
+fn its_files_are_judged_and_pruned(fixture: &Fixture, location: &str, identity: &str) {
+    let archive = format!("{}.files.tar", location.strip_prefix("s3://etcd/").unwrap());
+    let damaged = fixture.cluster.dir.join("damaged");
+    fs::write(&damaged, "not the archive").unwrap();
+    fixture.store.put(&archive, &damaged);
+    let verdict = verdict_of_list(fixture);
+    assert!(
+        verdict["problems"].to_string().contains("an intact"),
+        "{verdict}"
+    );
+    let args = [
+        "snapshot",
+        "verify",
+        location,
+        "--identity",
+        identity,
+        "-o",
+        "json",
+    ];
+    let verified = json(&fixture.expect(5, &args));
+    assert_eq!(verified["restorable"], true, "{verified}");
+    assert_eq!(verified["totalLoss"]["survives"], false, "{verified}");
+
+    fixture.save(&["--compress", "zstd:1"]);
+    fixture.expect(
+        0,
+        &["snapshot", "prune", PREFIX, "--keep-last", "1", "--yes"],
+    );
+    let keys = fixture.store.keys("prod");
+    assert!(
+        keys.len() == 2 && !keys.concat().contains(".tar"),
+        "{keys:?}"
+    );
 }
 
 fn a_wrong_identity_is_reported(fixture: &Fixture, location: &str) {

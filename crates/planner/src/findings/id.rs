@@ -265,6 +265,14 @@ finding_ids! {
     NoSchedule "no-schedule" Backups Notice;
     /// A snapshot schedule has failed, is overdue, or is stopped.
     ScheduleFails "schedule-fails" Backups Warning;
+    /// A host lacks the schedule or the continuous backup that `backup:` declares.
+    ScheduleMissing "schedule-missing" Backups Warning;
+    /// The follower of a continuous backup is stopped, or reports an error.
+    FollowerFails "follower-fails" Backups Warning;
+    /// A continuous backup may lack the writes of more than a minute.
+    FollowerLags "follower-lags" Backups Warning;
+    /// No scheduled backup would survive the loss of all masters. It is a warning if the backup is encrypted and stored elsewhere.
+    BackupInsufficient "backup-insufficient" Backups Notice;
     /// The snapshot schedules of a host could not be read.
     ScheduleNotChecked "schedule-not-checked" Backups Warning;
     /// No drill shows that a snapshot can be restored.

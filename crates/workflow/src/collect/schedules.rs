@@ -1,15 +1,20 @@
 //! Reads the snapshot schedules of a host, and the records of their last runs.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_formats::snapshot::schedule::{FollowerStatus, LastRun};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{stat, systemd};
-use etcdha_inventory::{MANIFEST_DIR, Schedule};
+use etcdha_inventory::{Fact, Follower, Inventory, MANIFEST_DIR, Schedule};
 use etcdha_manifest::snapshot_job::status_file_in;
 
-use crate::snapshot::schedule::{JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, timer_link};
+use crate::Cluster;
+use crate::snapshot::files::{FileSources, signers_in_use};
+use crate::snapshot::schedule::{
+    FOLLOWER, JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, follower_link, timer_link,
+};
 
 /// Returns true if a schedule is installed on the host.
 pub(crate) fn has_schedule(node: &Node) -> Result<bool, FileError> {
@@ -31,6 +36,7 @@ pub(super) fn observe(node: &Node) -> Result<Vec<Schedule>, FileError> {
                 schedule.service_failed = systemd::unit_state(&node.host, SERVICE)?.has_failed();
                 schedule.timer_stopped = systemd::unit_state(&node.host, TIMER)?.is_idle();
             }
+            schedule.follower = follower(node)?;
             schedules.push(schedule);
         }
     }
@@ -40,6 +46,40 @@ pub(super) fn observe(node: &Node) -> Result<Vec<Schedule>, FileError> {
         ..schedule
     }));
     Ok(schedules)
+}
+
+fn follower(node: &Node) -> Result<Option<Follower>, FileError> {
+    let path = Path::new(JobFile::Systemd.default_directory()).join(FOLLOWER);
+    let link = stat::link_at(node.path(follower_link()))?;
+    let Some(unit) = link.map(|_| node.read(&path)).transpose()?.flatten() else {
+        return Ok(None);
+    };
+    let status_file = status_file_in(&String::from_utf8_lossy(&unit));
+    let status = status_file
+        .map(|path| node.read(&path))
+        .transpose()?
+        .flatten();
+    Ok(Some(Follower {
+        status: status.and_then(|bytes| FollowerStatus::parse(&bytes).ok()),
+        is_stopped: systemd::is_controllable(&node.host)?
+            && systemd::unit_state(&node.host, FOLLOWER)?.is_idle(),
+    }))
+}
+
+/// Reads the cluster's signers, if there is a backup to compare them with.
+pub(super) fn signers(spec: &Cluster, inventory: &Inventory) -> Fact<BTreeMap<String, String>> {
+    let of_hosts = inventory.hosts.iter().map(|host| &host.schedules);
+    let schedules = of_hosts.chain([&inventory.operator.schedules]);
+    let schedules = schedules.filter_map(Fact::known).flatten();
+    let mut runs = schedules.filter_map(|schedule| schedule.last_run.as_ref());
+    if !runs.any(|run| run.files.is_some()) {
+        return Fact::NotCollected;
+    }
+    Fact::Known(signers_in_use(&FileSources {
+        // The cluster file itself has no signer.
+        cluster: Some((spec.clone(), PathBuf::new())),
+        carried: None,
+    }))
 }
 
 /// Reads the first of these files that exists, and the record that it names.

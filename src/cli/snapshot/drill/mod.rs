@@ -22,10 +22,12 @@ use super::list::{list_error, warn_of_future_dates};
 use super::refused;
 use super::source::{self, OpenError};
 use super::store_args::{self, StoreArgs};
+use super::total_loss::Verdict;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Progress, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Prove that a snapshot works, by starting a temporary etcd from it
 ///
@@ -33,6 +35,9 @@ use crate::cli::runtime::block_on;
 /// 0700). Starts a real etcd on it, on a loopback port that only this run can use. Compares HashKV,
 /// revision, keys, leases, users, roles, alarms and the spot keys with the file. Then deletes
 /// everything and prints how long the recovery took. No cluster is touched.
+///
+/// It also decrypts the files beside the snapshot, checks their keys, and says whether the backup
+/// would survive the loss of all masters.
 ///
 /// etcd is the program named with --etcd-binary, or the first in PATH. It must be of the release that
 /// wrote the snapshot, or of the next minor release. It ends with etcdha, even if that is killed.
@@ -46,7 +51,8 @@ use crate::cli::runtime::block_on;
 /// docs/guides/backups.md has a systemd timer for it.
 ///
 /// Exit codes: 0 the backup works; 1 the drill could not run; 3 refused; 5 the backup does not
-/// work: the snapshot is damaged, the server's data differs, or a spot key is missing or wrong
+/// work: the snapshot or its files are damaged, the server's data differs, or a spot key is missing
+/// or wrong
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DrillArgs {
@@ -54,7 +60,7 @@ pub(super) struct DrillArgs {
     #[arg(value_name = "PATH", value_parser = store_args::location_parser())]
     path: SnapshotLocation,
 
-    /// Secret key that the snapshot is encrypted to, as age-keygen writes it; mode 0600
+    /// Secret key that the snapshot is encrypted to, from snapshot keygen; mode 0600
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     identity: Option<PathBuf>,
 
@@ -120,44 +126,39 @@ impl DrillArgs {
     }
 }
 
-pub(super) fn run(args: &DrillArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &DrillArgs, session: &Session, output: &Output) -> Outcome {
     let request = args.request();
-    let made = make_plan(args, &request, output).and_then(|plan| {
-        if args.dry_run {
-            Ok((plan, None))
-        } else {
-            let drilled = drill(&plan, output)?;
-            Ok((plan, Some(drilled)))
-        }
-    });
-    match &made {
-        Ok((plan, None)) => {
-            output.emit(&PlanReport(plan))?;
-            return Ok(ExitCode::Done);
-        }
-        // An interrupted drill says nothing about the backup.
-        Err(error) if error.exit_code() == ExitCode::Interrupted => {}
-        _ if args.dry_run => {}
-        Ok((plan, Some(drilled))) if drilled.is_verified() => {
-            args.export_metrics(DrillOutcome::Verified(plan, drilled), output);
-        }
-        _ => args.export_metrics(DrillOutcome::Failed, output),
-    }
-    let (plan, drilled) = made?;
-    let Some(drilled) = drilled else {
+    let planned = make_plan(args, &request, output);
+    if args.dry_run {
+        output.emit(&PlanReport(&planned?.0))?;
         return Ok(ExitCode::Done);
-    };
+    }
+    let made = planned.and_then(|(plan, source_request)| {
+        let drilled = drill(&plan, output)?;
+        let open = || source::open_files_at(&source_request, &plan.source);
+        let total_loss = Verdict::of_opened(&plan.source, &args.store, session, open)?;
+        Ok((plan, drilled, total_loss))
+    });
+    let (plan, drilled, total_loss) = made.inspect_err(|error| {
+        // An interrupted drill says nothing about the backup.
+        if error.exit_code() != ExitCode::Interrupted {
+            args.export_metrics(DrillOutcome::Failed, output);
+        }
+    })?;
     let report = DrillReport {
         plan: &plan,
         drilled: &drilled,
+        total_loss: &total_loss,
         now: Timestamp::now(),
     };
-    output.emit(&report)?;
-    Ok(if drilled.is_verified() {
-        ExitCode::Done
+    let (outcome, code) = if report.is_proven() {
+        (DrillOutcome::Verified(&plan, &drilled), ExitCode::Done)
     } else {
-        ExitCode::Problems
-    })
+        (DrillOutcome::Failed, ExitCode::Problems)
+    };
+    args.export_metrics(outcome, output);
+    output.emit(&report)?;
+    Ok(code)
 }
 
 impl DrillArgs {
@@ -180,7 +181,7 @@ fn make_plan(
     args: &DrillArgs,
     request: &DrillRequest,
     output: &Output,
-) -> Result<DrillPlan, CliError> {
+) -> Result<(DrillPlan, SourceRequest), CliError> {
     let program = find_program(request.etcd.as_deref(), request.search.as_deref())
         .map_err(CliError::refusal)?;
     let store = args.store.access([&args.path])?;
@@ -191,16 +192,13 @@ fn make_plan(
         ChooseError::Refused(refusal) => refused(refusal),
     })?;
     warn_of_future_dates(std::slice::from_ref(&stored), now, output);
-    let source = source::open_at(
-        &SourceRequest {
-            location: stored.location.clone(),
-            store,
-            identity: args.identity.clone(),
-            scratch: Some(args.scratch.clone()),
-        },
-        output,
-    )
-    .map_err(OpenError::into_cli_error)?;
+    let source_request = SourceRequest {
+        location: stored.location.clone(),
+        store,
+        identity: args.identity.clone(),
+        scratch: Some(args.scratch.clone()),
+    };
+    let source = source::open_at(&source_request, output).map_err(OpenError::into_cli_error)?;
     let progress = output.progress(format!("read {}", stored.location));
     let watch = |done: u64, total: u64| {
         progress.length(total);
@@ -224,7 +222,7 @@ fn make_plan(
     for warning in &plan.warnings {
         output.warn(warning);
     }
-    Ok(plan)
+    Ok((plan, source_request))
 }
 
 fn drill(plan: &DrillPlan, output: &Output) -> Result<DrillResult, CliError> {

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::cli::output::json::v1;
 use crate::cli::output::{Page, Report, Style, Table, bytes, count, counted, elapsed, sanitize};
+use crate::cli::snapshot::total_loss::Verdict;
 
 /// The plan of a drill.
 pub(super) struct PlanReport<'a>(pub(super) &'a DrillPlan);
@@ -85,6 +86,7 @@ impl Report for PlanReport<'_> {
 pub(super) struct DrillReport<'a> {
     pub(super) plan: &'a DrillPlan,
     pub(super) drilled: &'a DrillResult,
+    pub(super) total_loss: &'a Verdict,
     pub(super) now: Timestamp,
 }
 
@@ -107,7 +109,7 @@ impl Report for DrillReport<'_> {
             right: spotted.passed,
         });
         v1::SnapshotDrill {
-            proven: drilled.is_verified(),
+            proven: self.is_proven(),
             snapshot: plan.stored.location.to_string(),
             taken_at: plan.stored.taken_at.to_string(),
             sha256: plan.sha256.clone(),
@@ -125,6 +127,7 @@ impl Report for DrillReport<'_> {
             encryption_keys: plan.summary.encryption_keys.clone(),
             checks: checks.collect(),
             spot_keys: spotted.collect(),
+            total_loss: self.total_loss.document(),
             warnings: plan.warnings.clone(),
         }
     }
@@ -134,10 +137,15 @@ impl Report for DrillReport<'_> {
         let path = plan.stored.location.to_string();
         let path = sanitize(&path);
         let version = &plan.program.version;
-        if drilled.is_verified() {
+        if self.is_proven() {
             page.line(format!(
                 "{} etcd {version} boots from {path} and holds what it should.",
                 Style::Good.paint("Proven:")
+            ));
+        } else if drilled.is_verified() {
+            page.line(format!(
+                "{} etcd {version} boots from {path}, but the files beside it are damaged.",
+                Style::Bad.paint("Not proven:")
             ));
         } else {
             page.line(format!(
@@ -167,13 +175,18 @@ impl Report for DrillReport<'_> {
         if let Some(note) = encryption_keys_note(&plan.summary.encryption_keys) {
             page.line(sanitize(&note).into_owned());
         }
-        if !drilled.is_verified() {
+        self.total_loss.print(page, "It");
+        if !self.is_proven() {
             page.hint("Next: save another snapshot (etcdha snapshot save) and drill that");
         }
     }
 }
 
 impl DrillReport<'_> {
+    pub(super) fn is_proven(&self) -> bool {
+        self.drilled.is_verified() && !self.total_loss.is_damaged
+    }
+
     fn tables(&self, page: &mut Page) {
         let mut table = Table::new(["COMPARED", "SNAPSHOT", "SERVER", "RESULT"]);
         for check in &self.drilled.checks {

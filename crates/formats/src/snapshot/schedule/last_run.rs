@@ -3,6 +3,8 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::snapshot::saved_files::RecordedFiles;
+
 /// How late a run may be on top of its jitter and duration, in seconds.
 const GRACE_SECONDS: u64 = 600;
 
@@ -22,6 +24,12 @@ pub struct LastRun {
     pub snapshot: Option<String>,
     /// Why it failed.
     pub error: Option<String>,
+    /// The files that were saved beside the snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<RecordedFiles>,
+    /// Whether the snapshot, or a copy of it, is stored off the cluster's hosts, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_elsewhere: Option<bool>,
 }
 
 impl LastRun {
@@ -70,6 +78,7 @@ mod tests {
             let finished_at = Timestamp::from_second(second).unwrap();
             let run = LastRun {
                 finished_at, duration_seconds, every_seconds, jitter_seconds, snapshot, error,
+                files: None, is_elsewhere: None,
             };
             prop_assert!(!run.is_overdue(finished_at));
             prop_assert_eq!(LastRun::parse(run.to_json().as_bytes()).unwrap(), run);

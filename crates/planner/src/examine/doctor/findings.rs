@@ -265,14 +265,27 @@ impl Examination {
         }
     }
 
-    pub(super) fn add_schedules(&mut self, found: schedules::Findings) {
+    pub(super) fn add_schedules(&mut self, inventory: &Inventory) {
+        let found = schedules::Findings::of(inventory);
+        // This is only a notice, because another tool may take the snapshots.
+        if found.schedules.is_empty() && found.problems.is_empty() {
+            let is_declared = inventory
+                .declared
+                .as_ref()
+                .is_some_and(|it| it.backup.is_some());
+            let finding = Finding::new(FindingId::NoSchedule, "no snapshot schedule was found");
+            self.add(finding.with_fix(if is_declared {
+                schedules::INSTALL_DECLARED
+            } else {
+                INSTALL_SCHEDULE
+            }));
+        }
         self.findings.extend(found.problems);
         self.findings.extend(found.notes);
-        // This is only a notice, because another tool may take the snapshots.
-        if found.schedules.is_empty() {
-            let finding = Finding::new(FindingId::NoSchedule, "no snapshot schedule was found");
-            self.add(finding.with_fix(INSTALL_SCHEDULE));
-        }
+        let survival = schedules::survival::judge(&found.schedules, inventory);
+        self.backup_survives = survival.as_ref().map(Result::is_ok);
+        self.findings.extend(survival.and_then(Result::err));
+        self.unsaved_seconds = found.unsaved_seconds;
         for (host, last_run) in found.schedules {
             let Some(last_run) = last_run else { continue };
             let run = JobRun {

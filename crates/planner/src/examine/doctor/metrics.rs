@@ -99,11 +99,28 @@ pub fn render(found: &Examination) -> String {
                 .map(|(name, quota)| sample(&[("member", name)], *quota as f64)),
         ),
     ];
+    families.extend(of_backups(found));
     families.extend(found.overview.iter().flat_map(of_overview));
     for sample in families.iter_mut().flat_map(|family| &mut family.samples) {
         sample.labels.insert(0, ("cluster", found.name.clone()));
     }
     render_families(&families)
+}
+
+fn of_backups(found: &Examination) -> [MetricFamily; 2] {
+    let unsaved = found.unsaved_seconds.iter();
+    [
+        gauge(
+            "etcdha_backup_survives_total_loss",
+            "1 if a scheduled backup would survive the loss of all masters.",
+            found.backup_survives.map(|survives| sample(&[], survives)),
+        ),
+        gauge(
+            "etcdha_backup_unsaved_seconds",
+            "For how long a continuous backup may have missed writes.",
+            unsaved.map(|(node, seconds)| sample(&[("node", node)], *seconds as f64)),
+        ),
+    ]
 }
 
 fn of_overview(overview: &Overview) -> Vec<MetricFamily> {

@@ -18,8 +18,8 @@ use etcdha_inventory::{Expiry, Inventory, JobRun, Part};
 use etcdha_model::{ClusterSpec, counted};
 use jiff::Timestamp;
 
+use super::advice;
 use super::overview::Overview;
-use super::{advice, schedules};
 use crate::findings::{Danger, Finding, FindingId};
 
 pub use kubeconfigs::expired_kubeconfig;
@@ -40,6 +40,10 @@ pub struct Examination {
     pub expiries: Vec<Expiry>,
     /// The last run of each host's snapshot schedule.
     pub snapshots: BTreeMap<String, JobRun>,
+    /// Whether a scheduled backup would survive the loss of all masters, if there is any.
+    pub backup_survives: Option<bool>,
+    /// For each host with a follower, for how many seconds writes may have gone unsaved.
+    pub unsaved_seconds: BTreeMap<String, u64>,
     /// The last drill of each host.
     pub drills: BTreeMap<String, JobRun>,
     /// Each member's quota in bytes, by its name in etcd.
@@ -57,6 +61,7 @@ impl Examination {
             Part::Certificates,
             Part::HostCheck,
             Part::Schedules,
+            Part::Signers,
             Part::Drills,
             Part::Rotation,
         ];
@@ -73,7 +78,7 @@ impl Examination {
         found.add_runs(inventory);
         found.add_hosts(inventory, spec);
         found.findings.extend(settings::findings(inventory, spec));
-        found.add_schedules(schedules::Findings::of(inventory));
+        found.add_schedules(inventory);
         found.add_drills(inventory);
         found.add_certificates(inventory);
         found.add_kubeconfigs(inventory);

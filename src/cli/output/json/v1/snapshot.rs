@@ -77,6 +77,9 @@ pub struct SnapshotVerification {
     pub encryption_keys: Vec<String>,
     /// What is wrong.
     pub findings: Vec<SnapshotFinding>,
+    /// Whether it is enough to rebuild the cluster; absent if it cannot be restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total_loss: Option<super::TotalLoss>,
 }
 
 /// Something that is wrong with a snapshot.

@@ -73,6 +73,8 @@ pub struct SnapshotDrill {
     pub checks: Vec<DrillCheck>,
     /// The keys that were spot-checked.
     pub spot_keys: Vec<DrillSpotKey>,
+    /// Whether it is enough to rebuild the cluster.
+    pub total_loss: super::TotalLoss,
     /// What the operator should know.
     pub warnings: Vec<String>,
 }

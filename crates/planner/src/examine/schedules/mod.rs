@@ -1,15 +1,24 @@
-//! What `etcdha status` reports about snapshot schedules: runs that failed or are overdue.
+//! What `etcdha status` reports about snapshot schedules: runs that failed or are overdue,
+//! followers that lag, and hosts that lack what `backup:` declares.
 //!
 //! The job's own record survives a reboot. systemd also knows of runs that failed before the job
 //! began. A timer that is not enabled was stopped on purpose, and is not reported.
 
+mod followers;
+pub(super) mod survival;
+
+use std::collections::BTreeMap;
+
 use etcdha_formats::snapshot::schedule::LastRun;
-use etcdha_inventory::{Inventory, Schedule};
+use etcdha_inventory::{Access, Inventory, Schedule};
 use jiff::Timestamp;
 
 use crate::findings::{Finding, FindingId};
 
 const TIMER: &str = Schedule::TIMER;
+
+/// The command that installs what `backup:` declares, also where `apply` refuses.
+pub(super) const INSTALL_DECLARED: &str = "etcdha snapshot schedule install";
 
 /// Messages for `status`.
 #[derive(Debug, Default)]
@@ -20,6 +29,8 @@ pub struct Findings {
     pub notes: Vec<Finding>,
     /// Each schedule's host and last run.
     pub schedules: Vec<(String, Option<LastRun>)>,
+    /// For each host with a follower, for how many seconds writes may have gone unsaved.
+    pub unsaved_seconds: BTreeMap<String, u64>,
 }
 
 impl Findings {
@@ -42,12 +53,23 @@ impl Findings {
             found
                 .problems
                 .extend(problems(host, schedules, inventory.collected_at));
+            for follower in schedules.iter().filter_map(|it| it.follower.as_ref()) {
+                let now = inventory.collected_at;
+                found
+                    .problems
+                    .extend(followers::problem(host, follower, now));
+                let unsaved = followers::unsaved_seconds(follower, now);
+                found
+                    .unsaved_seconds
+                    .extend(unsaved.map(|it| (host.to_owned(), it)));
+            }
             for schedule in schedules {
                 found
                     .schedules
                     .push((host.to_owned(), schedule.last_run.clone()));
             }
         }
+        found.problems.extend(undeclared(inventory));
         // This machine may also be a member that was reached by ssh.
         found
             .problems
@@ -55,6 +77,38 @@ impl Findings {
         found.problems.dedup();
         found
     }
+}
+
+/// Reports the hosts that lack the declared schedule, or its follower.
+fn undeclared(inventory: &Inventory) -> Vec<Finding> {
+    let declared = inventory.declared.as_ref();
+    let Some((spec, backup)) = declared.and_then(|it| Some((it, it.backup.as_ref()?))) else {
+        return Vec::new();
+    };
+    let lacking = spec.backup_hosts().into_iter().filter_map(|member| {
+        let name = &member.name;
+        let host = inventory.hosts.iter().find(|host| host.name == *name)?;
+        let mut rows = inventory.apiserver_rows().iter();
+        let has_apiserver = rows.any(|row| row.node == name.as_str() && !row.pod.is_absent());
+        // A node that has yet to join gets its schedule then.
+        if !has_apiserver && host.setup.known().is_none() {
+            return None;
+        }
+        let schedules = match host.access.known()? {
+            Access::Local => inventory.operator.schedules.known()?,
+            _ => host.schedules.known()?,
+        };
+        let what = if schedules.is_empty() {
+            "snapshot schedule"
+        } else if backup.continuous && schedules.iter().all(|it| it.follower.is_none()) {
+            "continuous backup"
+        } else {
+            return None;
+        };
+        let message = format!("{name} has no {what}, although the cluster file declares one");
+        Some(Finding::new(FindingId::ScheduleMissing, message).with_fix(INSTALL_DECLARED))
+    });
+    lacking.collect()
 }
 
 fn problems(host: &str, schedules: &[Schedule], now: Timestamp) -> Vec<Finding> {
@@ -116,7 +170,36 @@ mod tests {
             jitter_seconds: 300,
             snapshot: None,
             error: error.map(str::to_owned),
+            files: None,
+            is_elsewhere: None,
         }
+    }
+
+    #[test]
+    fn a_host_that_lacks_what_the_file_declares_is_reported() {
+        use etcdha_examples::{POD, inventory, spec_of, view};
+        use etcdha_inventory::Fact;
+        use etcdha_model::{BackupSpec, SnapshotLocation};
+
+        let mut spec = spec_of(2);
+        spec.backup = Some(BackupSpec {
+            continuous: true,
+            ..BackupSpec::new(SnapshotLocation::Path("/b".into()))
+        });
+        let mut inventory = inventory(&spec, view(&[(1, true), (2, true)]), POD);
+        inventory.hosts[0].access = Fact::Known(Access::Local);
+        inventory.operator.schedules = Fact::Known(Vec::new());
+        inventory.hosts[1].access = Fact::Known(Access::Ssh);
+        inventory.hosts[1].schedules = Fact::Known(vec![Schedule::default()]);
+        let lines = crate::findings::lines(&undeclared(&inventory));
+        assert!(
+            lines[0].starts_with("m1 has no snapshot schedule"),
+            "{lines:?}"
+        );
+        assert!(
+            lines[1].starts_with("m2 has no continuous backup"),
+            "{lines:?}"
+        );
     }
 
     #[test]

@@ -1,0 +1,87 @@
+//! Judges whether a backup would bring a cluster back that has lost all its masters. Pure.
+
+use std::collections::BTreeMap;
+
+use etcdha_model::some_of;
+
+use super::saved_files::RecordedFiles;
+
+/// The verdict on one backup. Each entry is a sentence without its full stop.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Survival {
+    /// The reasons for which it would not be enough.
+    pub problems: Vec<String>,
+    /// What could not be checked.
+    pub unchecked: Vec<String>,
+}
+
+/// Judges a snapshot by the files beside it. `is_elsewhere` says whether it is stored off the
+/// cluster's hosts, if that is known. `signers` are those that the cluster uses today, and are empty if its
+/// hosts were not read.
+pub fn survival(
+    files: Option<&RecordedFiles>,
+    is_elsewhere: Option<bool>,
+    signers: &BTreeMap<String, String>,
+) -> Survival {
+    let mut verdict = Survival::default();
+    match is_elsewhere {
+        Some(true) => {}
+        Some(false) => {
+            let problem = "it is stored on a host of the cluster, and would be lost with it";
+            verdict.problems.push(problem.to_owned());
+        }
+        None => {
+            let unknown = "whether it is stored off the cluster's hosts";
+            verdict.unchecked.push(unknown.to_owned());
+        }
+    }
+    let Some(files) = files else {
+        let problem = "it has no CAs, keys and manifests, which are saved only with a recipient";
+        verdict.problems.push(problem.to_owned());
+        return verdict;
+    };
+    if !files.missing.is_empty() {
+        let missing = some_of(files.missing.iter().map(String::as_str));
+        verdict.problems.push(format!("it lacks {missing}"));
+    }
+    let mut unknown = Vec::new();
+    for (name, saved) in &files.signers {
+        match signers.get(name) {
+            Some(present) if present == saved => {}
+            Some(_) => {
+                let problem = format!("its {name} is not the one that the cluster uses today");
+                verdict.problems.push(problem);
+            }
+            None => unknown.push(name.as_str()),
+        }
+    }
+    if !unknown.is_empty() {
+        let names = unknown.join(", ");
+        let unknown = format!("whether the cluster still uses its {names}");
+        verdict.unchecked.push(unknown);
+    }
+    verdict
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_survives_only_if_it_is_complete_elsewhere_and_current() {
+        let signers = |key: &str| BTreeMap::from([("etcd CA".to_owned(), key.to_owned())]);
+        let old = survival(None, Some(true), &signers("a"));
+        assert!(old.problems[0].contains("only with a recipient"), "{old:?}");
+
+        let files = Some(RecordedFiles {
+            signers: signers("a"),
+            ..RecordedFiles::default()
+        });
+        let judge = |is_elsewhere, signers| survival(files.as_ref(), is_elsewhere, &signers);
+        assert_eq!(judge(Some(true), signers("a")), Survival::default());
+        assert_eq!(judge(Some(false), signers("a")).problems.len(), 1);
+        assert!(judge(Some(true), signers("b")).problems[0].contains("etcd CA"));
+        let unknown = judge(None, BTreeMap::new());
+        assert_eq!((unknown.problems.len(), unknown.unchecked.len()), (0, 2));
+    }
+}

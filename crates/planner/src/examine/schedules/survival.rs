@@ -1,0 +1,131 @@
+//! Judges whether the backups that the schedules have last saved would survive the loss of all masters.
+
+use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_formats::snapshot::survival;
+use etcdha_inventory::Inventory;
+
+use super::INSTALL_DECLARED;
+use crate::findings::{Danger, Finding, FindingId};
+
+/// Returns nothing if no schedule has recorded a snapshot, and else whether one of them would do.
+/// The finding is about the newest.
+pub(crate) fn judge(
+    runs: &[(String, Option<LastRun>)],
+    inventory: &Inventory,
+) -> Option<Result<(), Finding>> {
+    let signers = inventory.signers.known().cloned().unwrap_or_default();
+    let judged = runs.iter().filter_map(|(host, run)| {
+        let run = run.as_ref()?;
+        // A job of an earlier release has recorded only the location.
+        let is_in_store = run.snapshot.as_ref()?.starts_with("s3://");
+        let is_elsewhere = run
+            .is_elsewhere
+            .or(run.files.is_none().then_some(is_in_store));
+        let problems = survival(run.files.as_ref(), is_elsewhere, &signers).problems;
+        Some((host, run, is_elsewhere == Some(false), problems))
+    });
+    let best = judged.max_by_key(|(_, run, _, problems)| (problems.is_empty(), run.finished_at));
+    let (host, run, is_on_host, problems) = best?;
+    if problems.is_empty() {
+        return Some(Ok(()));
+    }
+    let message = format!(
+        "the last backup of {host} would not survive the loss of all masters: {}",
+        problems.join("; ")
+    );
+    let finding = Finding::new(FindingId::BackupInsufficient, message);
+    let is_declared = inventory
+        .declared
+        .as_ref()
+        .is_some_and(|it| it.backup.is_some());
+    let finding = finding.with_fix(advice(host, run, is_on_host, is_declared));
+    // Whoever has chosen a recipient and a place off the hosts relies on such a backup.
+    Some(Err(if run.files.is_some() && !is_on_host {
+        finding.with_danger(Danger::Warning)
+    } else {
+        finding
+    }))
+}
+
+fn advice(host: &str, run: &LastRun, is_on_host: bool, is_declared: bool) -> String {
+    let (recipient, location, install) = if is_declared {
+        let recipient = "add its recipient to backup.recipients";
+        let location = "set backup.location or backup.copies to s3://BUCKET/PREFIX";
+        (recipient, location, format!("run {INSTALL_DECLARED}"))
+    } else {
+        let recipient = "give the schedule its recipient with --recipient";
+        let location = "give the schedule a copy with --to s3://BUCKET/PREFIX";
+        (recipient, location, "install the schedule again".to_owned())
+    };
+    let mut steps = Vec::new();
+    match &run.files {
+        None => steps.extend([
+            "make a key with etcdha snapshot keygen backup.key",
+            recipient,
+        ]),
+        Some(files) if !files.missing.is_empty() => steps.push("put what it lacks on the hosts"),
+        Some(_) => {}
+    }
+    steps.extend(is_on_host.then_some(location));
+    let is_lacking = run.files.as_ref().is_some_and(|it| !it.missing.is_empty());
+    let last = if is_lacking {
+        // The schedule itself need not change for that, so its installation may save nothing.
+        format!("{install}, and on {host}: systemctl start etcdha-snapshot")
+    } else {
+        install
+    };
+    if steps.is_empty() {
+        return last;
+    }
+    format!("{}; then {last}", steps.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use etcdha_formats::snapshot::saved_files::RecordedFiles;
+    use etcdha_inventory::Fact;
+    use jiff::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn one_good_backup_is_enough_and_an_outdated_one_is_a_warning() {
+        let signers = |key: &str| BTreeMap::from([("etcd CA".to_owned(), key.to_owned())]);
+        let inventory = Inventory {
+            signers: Fact::Known(signers("today")),
+            ..Inventory::default()
+        };
+        let run = |key: Option<&str>| {
+            let run = LastRun {
+                finished_at: Timestamp::UNIX_EPOCH,
+                duration_seconds: 1,
+                every_seconds: 3600,
+                jitter_seconds: 0,
+                snapshot: Some("/var/backups/etcd/a.db".into()),
+                error: None,
+                is_elsewhere: key.map(|_| true),
+                files: key.map(|key| RecordedFiles {
+                    signers: signers(key),
+                    ..RecordedFiles::default()
+                }),
+            };
+            ("m1".to_owned(), Some(run))
+        };
+        assert_eq!(judge(&[("m1".to_owned(), None)], &inventory), None);
+        assert_eq!(
+            judge(&[run(Some("today")), run(None)], &inventory),
+            Some(Ok(()))
+        );
+        let finding = |key| judge(&[run(key)], &inventory).unwrap().unwrap_err();
+        assert_eq!(finding(Some("old")).danger, Danger::Warning);
+        let plain = finding(None);
+        let advice = plain.advice().unwrap();
+        assert_eq!(plain.danger, Danger::Notice);
+        assert!(
+            advice.contains("keygen") && advice.contains("--to s3://"),
+            "{advice}"
+        );
+    }
+}
