@@ -49,10 +49,7 @@ impl Connection {
 
     /// Like [`Connection::hash_kv`], but if `revision` is the latest, the member has to compute
     /// the hash. It can't answer with the one that it has kept from a compaction.
-    pub(super) async fn fresh_hash_kv(
-        &self,
-        revision: Revision,
-    ) -> Result<(u32, i64), ClusterError> {
+    pub async fn fresh_hash_kv(&self, revision: Revision) -> Result<(u32, i64), ClusterError> {
         let timeout = self.hashing_timeout(self.status().await?.db_size);
         let (hash, compacted, latest) = self.hash_kv_once(Revision(0), timeout).await?;
         if latest == revision {

@@ -39,11 +39,13 @@ pub struct Comparison {
     pub not_compared: Vec<(String, String)>,
 }
 
-/// Requests the HashKV of every voting member that is up.
+/// Requests the HashKV of every voting member that is up. If the revision `is_compacted`, a member
+/// would answer with the hash that it has kept from that compaction, which no file has any more.
 pub(super) async fn request_hashes(
     view: &ClusterView,
     access: &ClusterAccess,
     revision: i64,
+    is_compacted: bool,
 ) -> Vec<(String, HashResponse)> {
     let mut requests = JoinSet::new();
     for (index, member) in view.voters().enumerate() {
@@ -54,7 +56,7 @@ pub(super) async fn request_hashes(
         requests.spawn(async move {
             let response = match complaint {
                 Some(why) => HashResponse::Unavailable(why),
-                None => hash_of(&urls, &access, revision).await,
+                None => hash_of(&urls, &access, revision, is_compacted).await,
             };
             (index, name, response)
         });
@@ -67,7 +69,12 @@ pub(super) async fn request_hashes(
         .collect()
 }
 
-async fn hash_of(urls: &[ClientUrl], access: &ClusterAccess, revision: i64) -> HashResponse {
+async fn hash_of(
+    urls: &[ClientUrl],
+    access: &ClusterAccess,
+    revision: i64,
+    is_compacted: bool,
+) -> HashResponse {
     let mut why = "it has published no client URL".to_owned();
     for url in urls {
         let connection = match Connection::open(url, access).await {
@@ -78,7 +85,12 @@ async fn hash_of(urls: &[ClientUrl], access: &ClusterAccess, revision: i64) -> H
             }
         };
         for _ in 0..ATTEMPTS {
-            match connection.hash_kv(Revision(revision)).await {
+            let answer = if is_compacted {
+                connection.fresh_hash_kv(Revision(revision)).await
+            } else {
+                connection.hash_kv(Revision(revision)).await
+            };
+            match answer {
                 Ok((hash, compact_revision)) => {
                     return HashResponse::Hash {
                         hash,
@@ -116,6 +128,12 @@ pub(super) fn compare(
     for (name, response) in responses {
         match response {
             HashResponse::Unavailable(why) => comparison.not_compared.push((name, why)),
+            HashResponse::Hash {
+                compact_revision, ..
+            } if compact_revision < file.compact_revision => {
+                let why = "its hash includes revisions that the snapshot has compacted".to_owned();
+                comparison.not_compared.push((name, why));
+            }
             HashResponse::Hash {
                 hash,
                 compact_revision,
@@ -189,6 +207,13 @@ mod tests {
         ];
         let why = compare(&FILE, "m2", responses, |_| None).unwrap_err();
         assert!(why.contains("revision 40"), "{why}");
+    }
+
+    #[test]
+    fn a_hash_from_before_the_compaction_is_not_a_difference() {
+        let responses = vec![("m1".to_owned(), response(12, -1))];
+        let comparison = compare(&FILE, "m1", responses, |_| Some(11)).unwrap();
+        assert_eq!(comparison.not_compared.len(), 1);
     }
 
     #[test]
