@@ -54,6 +54,8 @@ targets! {
     private_key
     repoint
     san
+    saved_files
+    segment
     signing_request
     snap_file
     snapshot

@@ -39,6 +39,8 @@ pub enum Reason {
     JustSaved,
     /// Its timestamp is in the future, so its age is unknown.
     InFuture,
+    /// Segments that are kept continue it.
+    Continued,
 }
 
 impl std::fmt::Display for Reason {
@@ -51,6 +53,7 @@ impl std::fmt::Display for Reason {
             Self::LastGood => "last good one",
             Self::JustSaved => "just saved",
             Self::InFuture => "taken later than now",
+            Self::Continued => "start of a period",
         })
     }
 }

@@ -1,0 +1,24 @@
+//! The segments of a continuous backup: their contents and names, the periods that they make
+//! restorable, and building a snapshot from them.
+//!
+//! Invariant: segments are untrusted input. Reading one never panics, and its memory is bounded.
+
+mod build;
+mod checkpoint;
+mod choose;
+mod format;
+mod name;
+#[cfg(test)]
+mod period_tests;
+mod periods;
+#[cfg(test)]
+mod tests;
+
+pub use build::{Appended, BuildError, History};
+pub use checkpoint::{Checkpoint, Settings};
+pub use choose::{At, Choice, Stop, choose};
+pub use format::{
+    Changes, MAX_SEGMENT_BYTES, Position, Segment, SegmentError, SegmentWriter, Window,
+};
+pub use name::{ListedSegment, ListedTimeline, SEGMENTS, SegmentName, TimelineName};
+pub use periods::{Base, Gap, Moment, Period, Retained, gaps, periods, retain};

@@ -1,0 +1,53 @@
+//! Fuzzes what a continuous backup reads: a segment, which is also appended to a snapshot if it
+//! parses, the names of segments, and a follower's own files.
+
+use std::io::Cursor;
+
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::schedule::FollowerStatus;
+use etcdha_formats::snapshot::segments::{
+    At, BuildError, Checkpoint, History, Segment, SegmentName, Stop, TimelineName,
+};
+
+/// It ends at revision 46.
+const BASE: &[u8] = include_bytes!("../../tests/data/snapshots/etcd-3.5-nocompact.snapshot.db");
+
+pub(crate) fn run(bytes: &[u8]) {
+    if let Ok(segment) = Segment::parse(bytes) {
+        assert!(segment.after.revision < segment.last());
+        append(&segment);
+    }
+    let _ = (Checkpoint::parse(bytes), FollowerStatus::parse(bytes));
+    let text = crate::text(bytes);
+    let _ = text.parse::<At>();
+    if let Some(name) = SegmentName::parse(text) {
+        assert!(!name.hour().contains('/') && !text.contains('/'));
+    }
+    assert!(TimelineName::parse(text).is_none() || !text.contains(['/', '.']));
+}
+
+fn append(segment: &Segment<'_>) {
+    let base = Image::open(BASE).expect("the snapshot is valid");
+    let stop = Stop {
+        revision: segment.last(),
+        time: None,
+    };
+    let history = History::begin(&base, stop, Cursor::new(Vec::new()));
+    let mut history = history.expect("the snapshot is valid");
+    if let Err(error) = history.append(segment) {
+        assert!(
+            matches!(error, BuildError::Gap(_) | BuildError::Diverged(_)),
+            "{error}"
+        );
+        assert_eq!(history.position().revision, 46);
+        return;
+    }
+    let (rows, appended) = history.finish().expect("memory can be written");
+    assert_eq!(appended.revision, segment.last());
+    let rows = Image::open(rows.into_inner()).expect("what was written is a database");
+    let proven = appended.prove(&rows);
+    assert!(
+        matches!(proven, Ok(_) | Err(BuildError::HashDiffers { .. })),
+        "{proven:?}"
+    );
+}
