@@ -4,11 +4,13 @@ use clap::Args;
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::packing::UnsupportedFormat;
 use etcdha_model::SnapshotLocation;
-use etcdha_workflow::snapshot::store::{ListError, State, StoredSnapshot, list_snapshots};
+use etcdha_workflow::snapshot::store::{ListError, State, StoredSnapshot, list_with_segments};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::periods::Periods;
 use super::store_args::{self, StoreArgs};
+use super::total_loss::Verdict;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -21,7 +23,8 @@ use crate::cli::session::Session;
 /// STATE comes from the record beside each snapshot: proven (members confirmed its HashKV),
 /// unproven (none could be compared), unrecorded (not saved by etcdha) or damaged (changed since it
 /// was saved). Snapshots are not read completely; use `snapshot verify` for that. Snapshots dated
-/// in the future are listed first.
+/// in the future are listed first. For a continuous backup, a second table shows the periods that
+/// can be restored, and the gaps between them.
 ///
 /// Examples:
 ///   $ etcdha snapshot list /var/backups/etcd -o json | jq -r '.snapshots[-1].path'
@@ -42,6 +45,9 @@ pub(super) struct ListArgs {
 struct SnapshotList {
     snapshots: Vec<StoredSnapshot>,
     others: Vec<(String, Option<UnsupportedFormat>)>,
+    periods: Periods,
+    /// The verdict on the newest snapshot.
+    total_loss: Option<Verdict>,
 }
 
 impl Report for SnapshotList {
@@ -50,6 +56,9 @@ impl Report for SnapshotList {
     fn document(&self) -> impl Serialize {
         v1::SnapshotList {
             snapshots: self.snapshots.iter().map(item).collect(),
+            periods: self.periods.periods(),
+            gaps: self.periods.gaps(),
+            total_loss: self.total_loss.as_ref().map(Verdict::document),
         }
     }
 
@@ -72,6 +81,10 @@ impl Report for SnapshotList {
             table.row(cells(stored));
         }
         page.table(&table);
+        self.periods.page(page);
+        if let Some(verdict) = &self.total_loss {
+            verdict.print(page, "The newest");
+        }
         self.print_archives(page);
     }
 }
@@ -190,10 +203,12 @@ pub(super) fn list_error(error: ListError) -> CliError {
     }
 }
 
-pub(super) fn run(args: &ListArgs, _session: &Session, output: &Output) -> Outcome {
+pub(super) fn run(args: &ListArgs, session: &Session, output: &Output) -> Outcome {
     let store = args.store.access([&args.place])?;
     let now = Timestamp::now();
-    let found = block_on(list_snapshots(&args.place, store.as_ref(), now))?.map_err(list_error)?;
+    let found = block_on(list_with_segments(&args.place, store.as_ref(), now))?;
+    let found = found.map_err(list_error)?;
+    let periods = Periods::of(&found, now);
     let others = found.others;
     let snapshots = found.snapshots;
     warn_of_future_dates(&snapshots, now, output);
@@ -203,6 +218,14 @@ pub(super) fn run(args: &ListArgs, _session: &Session, output: &Output) -> Outco
     } else {
         ExitCode::Done
     };
-    output.emit(&SnapshotList { snapshots, others })?;
+    let total_loss = snapshots
+        .last()
+        .map(|it| Verdict::of_listed(it, &args.store, session));
+    output.emit(&SnapshotList {
+        snapshots,
+        others,
+        periods,
+        total_loss,
+    })?;
     Ok(code)
 }

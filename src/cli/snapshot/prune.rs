@@ -10,7 +10,7 @@ use etcdha_plan::Context;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot::store::{
-    PruneDecision, PruneRequest, StoredSnapshot, is_intact, list_snapshots, plan,
+    PruneDecision, PruneRequest, StoredSnapshot, is_intact, list_with_segments, plan,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -31,7 +31,7 @@ use crate::cli::session::Session;
 /// Each --keep rule keeps the newest snapshot of each of the last N periods (UTC) that have one.
 /// All others are deleted. Clusters are counted separately. These are always kept: the newest good
 /// snapshot of each cluster, damaged ones, those that etcdha did not save, and those dated in the
-/// future.
+/// future. Segments of a continuous backup are kept from the oldest snapshot of --keep-last on.
 ///
 /// Examples:
 ///   $ etcdha snapshot prune /var/backups/etcd --keep-last 6 --keep-daily 14 --keep-weekly 8
@@ -87,16 +87,6 @@ pub(super) struct KeepArgs {
 }
 
 impl KeepArgs {
-    /// Returns each flag with its count.
-    pub(super) fn rules(self) -> [(&'static str, usize); 4] {
-        [
-            ("--keep-last", self.keep_last),
-            ("--keep-hourly", self.keep_hourly),
-            ("--keep-daily", self.keep_daily),
-            ("--keep-weekly", self.keep_weekly),
-        ]
-    }
-
     pub(super) fn retention(self) -> Retention {
         Retention {
             last: self.keep_last,
@@ -173,7 +163,7 @@ pub(super) async fn prune(
     run: &Run,
     output: &Output,
 ) -> Outcome {
-    let found = list_snapshots(&request.directory, store, request.now).await;
+    let found = list_with_segments(&request.directory, store, request.now).await;
     let found = found.map_err(list_error)?;
     warn_of_future_dates(&found.snapshots, request.now, output);
     let is_good = async |stored: &StoredSnapshot| is_good(stored, store, output).await;

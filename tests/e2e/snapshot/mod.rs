@@ -4,6 +4,7 @@ mod all_lost;
 mod cluster_restore;
 mod cluster_services;
 mod cluster_systemd;
+mod continuous;
 mod drill;
 mod encrypted;
 mod faults;

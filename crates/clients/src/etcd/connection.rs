@@ -32,7 +32,7 @@ pub struct Connection {
     /// The endpoint it is connected to.
     pub endpoint: ClientUrl,
     pub(super) client: Client,
-    channel: AuthChannel,
+    pub(super) channel: AuthChannel,
     pub(super) timeout: Duration,
     /// Why there is no token, if requesting one failed.
     no_token: Option<String>,
@@ -194,7 +194,11 @@ impl Connection {
         }
     }
 
-    async fn status_error(&self, call: &'static str, status: &tonic::Status) -> ClusterError {
+    pub(super) async fn status_error(
+        &self,
+        call: &'static str,
+        status: &tonic::Status,
+    ) -> ClusterError {
         // Boxed, so that the future of every call does not grow by that of a TLS handshake.
         let message = Box::pin(failure_message(status, &self.endpoint, &self.access)).await;
         ClusterError::Call {

@@ -30,6 +30,7 @@ mod token;
 mod v2_api;
 mod versions;
 mod view;
+mod watch;
 
 pub use access::{ClusterAccess, Credentials, TlsMaterial};
 pub use agreement::{EntryFlaw, Evidence, Voters};
@@ -50,3 +51,4 @@ pub use split::OtherCluster;
 pub use v2_api::{V2Contents, v2_contents};
 pub use versions::Versions;
 pub use view::{Alarm, ClusterView, MemberView, NOSPACE};
+pub use watch::{Watch, Watched};

@@ -56,6 +56,27 @@ impl S3Client {
         Ok(found)
     }
 
+    /// The names of the folders directly below a prefix: `prod/` has `old` if there is `prod/old/x`.
+    ///
+    /// # Errors
+    /// The store is unreachable or returns an error.
+    pub async fn folders(&self, prefix: &str) -> Result<Vec<String>, S3Error> {
+        let mut found = Vec::new();
+        let mut token = None;
+        for _ in 0..MAX_PAGES {
+            let page = self.list_page(prefix, token.as_deref(), None).await?;
+            found.extend(page.common_prefixes.iter().filter_map(|folder| {
+                let name = folder.prefix.strip_prefix(prefix)?;
+                Some(name.trim_end_matches('/').to_owned())
+            }));
+            token = page.next_continuation_token;
+            if token.is_none() {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
     /// Lists one object to check that the bucket exists and the credentials are valid. Credentials
     /// that may put but not list pass too.
     ///

@@ -1,5 +1,6 @@
 //! `etcdha snapshot schedule`: one file per subcommand.
 
+mod follow;
 mod hosts;
 mod install;
 mod job;
@@ -24,10 +25,12 @@ enum ScheduleCommand {
     Install(Box<install::InstallArgs>),
     Remove(remove::RemoveArgs),
     Run(Box<run::RunArgs>),
+    Follow(Box<follow::FollowArgs>),
 }
 
 pub(super) fn run(args: &ScheduleArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
+        ScheduleCommand::Follow(args) => follow::run(args, session, output),
         ScheduleCommand::Install(args) => install::run(args, session, output),
         ScheduleCommand::Remove(args) => remove::run(args, session, output),
         ScheduleCommand::Run(args) => run::run(args, session, output),

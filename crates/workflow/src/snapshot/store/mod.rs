@@ -9,6 +9,7 @@ mod list;
 mod named;
 mod prune;
 mod remote;
+mod segments;
 
 use etcdha_clients::s3::{S3Access, S3Error};
 use etcdha_formats::snapshot::packing::is_snapshot_name;
@@ -23,6 +24,7 @@ pub use list::{SnapshotListing, State, StoredSnapshot};
 use named::time_from_name;
 pub use prune::{PruneDecision, PruneRequest, plan};
 pub(crate) use remote::list_remote;
+pub use segments::list_with_segments;
 
 /// An error from listing snapshots.
 #[derive(Debug, thiserror::Error)]

@@ -1,0 +1,107 @@
+//! Removes the oldest segments of a timeline. There are thousands, so they share one step.
+
+use std::{fmt, fs, io};
+
+use etcdha_clients::s3::{S3Client, S3Error};
+use etcdha_formats::snapshot::segments::SegmentName;
+use etcdha_host::HostPath;
+use etcdha_host::files::{self, FileError};
+use etcdha_model::{SnapshotLocation, counted};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// How many objects are removed at a time.
+const CONCURRENCY: usize = 16;
+
+/// The segments to remove.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RemoveSegments {
+    /// The timeline's directory or prefix.
+    pub path: SnapshotLocation,
+    /// The folders in it that have such segments.
+    pub hours: Vec<String>,
+    /// A segment with a later revision stays.
+    pub up_to: i64,
+    /// How many there were when the step was planned.
+    pub count: usize,
+}
+
+impl fmt::Display for RemoveSegments {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let segments = counted(self.count, "segment");
+        let timeline = self.path.name();
+        write!(
+            f,
+            "remove {segments} of {timeline}, up to revision {}",
+            self.up_to
+        )
+    }
+}
+
+impl Operation for RemoveSegments {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Irreversible("they are gone")
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        match &self.path {
+            SnapshotLocation::Path(path) => self.remove_files(&context.path(on, path)?)?,
+            SnapshotLocation::Object(prefix) => {
+                let client = S3Client::new(context.store()?, &prefix.bucket)?;
+                for hour in &self.hours {
+                    self.remove_objects(&client, &prefix.join(hour).join("").key)
+                        .await?;
+                }
+            }
+        }
+        Ok(Outcome::Plain)
+    }
+}
+
+impl RemoveSegments {
+    fn includes(&self, name: &str) -> bool {
+        SegmentName::parse(name).is_some_and(|name| name.last <= self.up_to)
+    }
+
+    fn remove_files(&self, timeline: &HostPath) -> Result<(), FileError> {
+        for hour in &self.hours {
+            let folder = timeline.join(hour);
+            for name in files::list(&folder)?.iter().filter(|it| self.includes(it)) {
+                // A sync for each file would slow down an etcd on the same disk. One that comes
+                // back after a power cut is removed by the next run.
+                let path = folder.join(name);
+                match fs::remove_file(path.local()?) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                        return Err(path.error("remove", error));
+                    }
+                    _ => {}
+                }
+            }
+            files::remove_empty_dir(&folder)?;
+        }
+        files::remove_empty_dir(timeline)
+    }
+
+    async fn remove_objects(&self, client: &S3Client, prefix: &str) -> Result<(), S3Error> {
+        let mut objects = client.list(prefix).await?;
+        objects.retain(|it| {
+            it.key
+                .strip_prefix(prefix)
+                .is_some_and(|name| self.includes(name))
+        });
+        let removals = objects.iter().map(|object| client.remove(&object.key));
+        let removals = stream::iter(removals).buffer_unordered(CONCURRENCY);
+        removals.try_collect().await
+    }
+}

@@ -1,0 +1,170 @@
+//! Opens a moment of a continuous backup as a snapshot, and says which one it is.
+
+use etcdha_formats::snapshot::segments::{At, Choice, Period, choose};
+use etcdha_model::SnapshotLocation;
+use etcdha_workflow::snapshot::continuous::{Built, MomentError, build};
+use etcdha_workflow::snapshot::source::{Source, SourceRequest};
+use etcdha_workflow::snapshot::store::SnapshotListing;
+use jiff::{SignedDuration, Timestamp};
+
+use super::list::time;
+use super::source::{OpenError, open_at, source_error};
+use crate::cli::error::CliError;
+use crate::cli::output::{Output, sanitize};
+use crate::cli::runtime::block_on;
+
+/// How many snapshots are tried, if the best one is damaged or of another history.
+const MAX_BASES: usize = 3;
+
+/// A follower that is connected knows the time of a revision more exactly than this.
+const USUAL_UNCERTAINTY: SignedDuration = SignedDuration::from_secs(5);
+
+/// `found` is what the location of `request` holds.
+pub(super) fn open(
+    request: &SourceRequest,
+    found: &SnapshotListing,
+    at: At,
+    output: &Output,
+) -> Result<Source, OpenError> {
+    let periods = found.periods(Timestamp::now());
+    let choice = choose(&periods, at).map_err(CliError::refusal)?;
+    if at == At::Latest {
+        warn_of_lost_revisions(&periods, choice.period, output);
+    }
+    let mut first_error = None;
+    for base in choice.bases().into_iter().take(MAX_BASES) {
+        let location = &found.snapshots[base.index].location;
+        let built = match build_on(request, location, base.moment.revision, choice, output) {
+            Ok(built) => built,
+            Err(Failure::OfBase(error)) => {
+                first_error.get_or_insert(error);
+                continue;
+            }
+            Err(Failure::Other(error)) => return Err(first_error.unwrap_or(error)),
+        };
+        if let Some(OpenError { error, .. }) = first_error {
+            let why = sanitize(&error.one_line()).into_owned();
+            output.warn(format!(
+                "an older snapshot leads to the same revision: {why}"
+            ));
+        }
+        describe(&built, at, output);
+        return Ok(built.source);
+    }
+    let none = || CliError::failed(format!("{} holds no snapshot", request.location)).into();
+    Err(first_error.unwrap_or_else(none))
+}
+
+enum Failure {
+    /// An older snapshot may do better.
+    OfBase(OpenError),
+    Other(OpenError),
+}
+
+fn build_on(
+    request: &SourceRequest,
+    location: &SnapshotLocation,
+    revision: i64,
+    choice: Choice<'_, '_>,
+    output: &Output,
+) -> Result<Built, Failure> {
+    let of_base = SourceRequest {
+        location: location.clone(),
+        ..request.clone()
+    };
+    let base = match open_at(&of_base, output) {
+        Ok(base) => base,
+        Err(error) if error.is_damage => return Err(Failure::OfBase(error)),
+        Err(error) => return Err(Failure::Other(error)),
+    };
+    let progress = output.progress(format!("apply segments to {}", sanitize(&location.name())));
+    progress.length(choice.stop.revision.abs_diff(revision));
+    let reached = |reached: i64| progress.position(reached.abs_diff(revision));
+    let built = block_on(build(request, base, choice, &reached));
+    match built.map_err(|error| Failure::Other(error.into()))? {
+        Ok(built) => {
+            progress.done();
+            Ok(built)
+        }
+        Err(error) => {
+            progress.failed();
+            Err(failure(error, revision))
+        }
+    }
+}
+
+fn failure(error: MomentError, base: i64) -> Failure {
+    let shown = CliError::failed(error.to_string());
+    match error {
+        MomentError::Source(error) => Failure::Other(OpenError {
+            is_damage: error.is_damage(),
+            error: source_error(error),
+        }),
+        MomentError::Base { .. } => Failure::OfBase(OpenError {
+            error: shown.fix("take another snapshot, or another copy of this one"),
+            is_damage: true,
+        }),
+        MomentError::Segments {
+            good, is_locked, ..
+        } => {
+            let shown = if is_locked {
+                shown.fix("name a file that has the secret key of the segments: --identity FILE")
+            } else {
+                shown
+            };
+            let error = OpenError {
+                error: shown.fix(format!("to go without the later writes: --at {good}")),
+                is_damage: !is_locked,
+            };
+            // If nothing continues a snapshot, it may be the one that does not belong.
+            if good == base && !is_locked {
+                Failure::OfBase(error)
+            } else {
+                Failure::Other(error)
+            }
+        }
+    }
+}
+
+fn describe(built: &Built, at: At, output: &Output) {
+    for why in &built.skipped {
+        output.warn(format!(
+            "{}; another follower has the same revisions",
+            sanitize(why)
+        ));
+    }
+    let proof = match built.proven {
+        Some(revision) => format!("It matches the cluster's HashKV up to revision {revision}."),
+        None => "No HashKV of the cluster was recorded for it.".to_owned(),
+    };
+    let base = built.source.location.name();
+    output.note(format!(
+        "The moment is {}, from {}.",
+        built.moment,
+        sanitize(&base)
+    ));
+    output.note(proof);
+    if let (At::Time(wanted), Some(next)) = (at, built.next)
+        && wanted.duration_since(next.since) > USUAL_UNCERTAINTY
+    {
+        output.warn(format!(
+            "the follower was out of touch from {} to {}, so some writes before {} may be left out",
+            time(next.since),
+            time(next.arrived),
+            time(wanted)
+        ));
+    }
+}
+
+/// A member that has lost its data may start as a new, empty cluster, which is then backed up too.
+fn warn_of_lost_revisions(periods: &[Period<'_>], chosen: &Period<'_>, output: &Output) {
+    let restorable = periods.iter().filter(|period| period.start().is_some());
+    let highest = restorable.map(Period::end).max();
+    if let Some(highest) = highest.filter(|it| it.revision > chosen.end().revision) {
+        output.warn(format!(
+            "the cluster was restored or began anew after {highest}; for its state before that: \
+             --at {}",
+            highest.revision
+        ));
+    }
+}

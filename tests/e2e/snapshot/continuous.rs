@@ -1,0 +1,583 @@
+//! Followers of real clusters. A real etcd is started on what is restored from their segments.
+
+use std::cell::Cell;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, PutOptions, Txn, TxnOp};
+use etcdha_formats::snapshot::schedule::FollowerStatus;
+use etcdha_testbed::etcd::connect;
+use etcdha_testbed::{Binaries, EtcdRelease, Output, capture, run};
+use jiff::Timestamp;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::fixture::{Fixture, Server};
+use super::store::key;
+use super::store_server::StoreServer;
+use crate::support::{TIMEOUT, binary, json, seed};
+
+/// A key with its value, its lease, its version and its two revisions.
+type Entry = (Vec<u8>, Vec<u8>, [i64; 4]);
+
+/// A backup of members on `m1` and so on. What is restored from it runs on the host `judge`.
+struct Backup {
+    fixture: Fixture,
+    release: EtcdRelease,
+    location: String,
+    variables: Vec<(&'static str, String)>,
+    restores: Cell<usize>,
+}
+
+/// A running follower, which is killed on drop.
+struct Follower {
+    child: Child,
+    dir: PathBuf,
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+impl Follower {
+    async fn wait_for(&self, what: &str, is_done: impl Fn(&FollowerStatus) -> bool) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let status = fs::read(self.dir.join("status.json")).unwrap_or_default();
+            let status = FollowerStatus::parse(&status).ok();
+            if status.as_ref().is_some_and(&is_done) {
+                return;
+            }
+            let log = fs::read_to_string(self.dir.join("log")).unwrap();
+            assert!(Instant::now() < deadline, "{what}: {status:?}\n{log}");
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Waits until it has saved all that the cluster has, and returns that revision.
+    async fn caught_up(&self, client: &mut Client) -> i64 {
+        let revision = revision(client).await;
+        let is_saved =
+            |it: &FollowerStatus| it.saved_revision == Some(revision) && it.error.is_none();
+        self.wait_for(&format!("revision {revision}"), is_saved)
+            .await;
+        revision
+    }
+
+    fn stop(mut self) {
+        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
+        assert_eq!(self.child.wait().unwrap().code(), Some(130));
+    }
+}
+
+impl Backup {
+    fn new(fixture: Fixture, release: EtcdRelease) -> Self {
+        Self {
+            location: format!("{}/backups/", fixture.dir.display()),
+            fixture,
+            release,
+            variables: Vec::new(),
+            restores: Cell::new(0),
+        }
+    }
+
+    fn start(&self, name: &str, data: &str, cluster: &[&str]) -> Server {
+        let data = self.fixture.dir.join(data);
+        self.fixture.start(name, self.release, &data, cluster, &[])
+    }
+
+    async fn client(&self, server: &Server) -> Client {
+        self.fixture.healthy(server).await;
+        let client = connect(&server.endpoint, Some(&self.fixture.tls), TIMEOUT);
+        client.await.unwrap()
+    }
+
+    fn command(&self, args: &[&str]) -> Command {
+        let mut command = Command::new(binary());
+        command.args(args).env_clear().envs(self.variables.clone());
+        command.env("ETCDHA_STATE_DIR", self.fixture.dir.join("state"));
+        command.current_dir(&self.fixture.dir).stdin(Stdio::null());
+        command
+    }
+
+    /// Runs a subcommand of `snapshot` on the location.
+    fn expect(&self, code: i32, subcommand: &str, more: &[&str]) -> Output {
+        let args = [&["snapshot", subcommand, &self.location], more].concat();
+        let output = capture(&mut self.command(&args)).unwrap();
+        let shown = format!("{args:?}\n{}{}", output.stdout, output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{shown}");
+        output
+    }
+
+    fn list(&self) -> Value {
+        json(&self.expect(0, "list", &["-o", "json"]).stdout)
+    }
+
+    /// Returns how many snapshots, periods and gaps there are.
+    fn counts(&self) -> [usize; 3] {
+        let list = self.list();
+        ["snapshots", "periods", "gaps"].map(|name| list[name].as_array().map_or(0, Vec::len))
+    }
+
+    fn reaching(&self, command: &mut Command, server: &Server) {
+        let tls = &self.fixture.tls;
+        command.args(["--endpoints", &server.endpoint]);
+        command
+            .arg("--cacert")
+            .arg(&tls.ca)
+            .arg("--cert")
+            .arg(&tls.cert);
+        command.arg("--key").arg(&tls.key);
+    }
+
+    /// Starts follower 1 or 2, which continues where it was stopped.
+    fn follow(&self, number: usize, server: &Server, every: &str) -> Follower {
+        let dir = self.fixture.dir.join(format!("follower-{number}"));
+        fs::create_dir_all(&dir).unwrap();
+        let _ = fs::remove_file(dir.join("status.json"));
+        let mut command = self.command(&["snapshot", "schedule", "follow", &self.location]);
+        self.reaching(&mut command, server);
+        command.args(["--cluster-name", "prod", "--segment-every", every]);
+        command.args(["--share", &format!("{number}/2")]);
+        command.arg("--status-file").arg(dir.join("status.json"));
+        command.arg("--metrics-file").arg(dir.join("etcd.prom"));
+        command.env("ETCDHA_STATE_DIR", dir.join("state"));
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(dir.join("log"));
+        let child = command.stderr(log.unwrap()).spawn().unwrap();
+        Follower { child, dir }
+    }
+
+    /// Restores a moment for the only member of a new cluster, and starts it.
+    fn restore(&self, name: &str, at: &str, more: &[&str]) -> Server {
+        let data = format!(
+            "restored-{}",
+            self.restores.replace(self.restores.get() + 1)
+        );
+        let cluster = self.fixture.initial_cluster(&[name]);
+        let member = ["--name", name, "--initial-cluster", &cluster];
+        let args = [
+            &["--yes", "--at", at, "--data-dir", &data],
+            &member[..],
+            more,
+        ];
+        self.expect(0, "restore", &args.concat());
+        self.start(name, &data, &[name])
+    }
+
+    async fn assert_restores(&self, at: &str, expected: &(i64, Vec<Entry>)) -> (Server, Client) {
+        let judge = self.restore("judge", at, &[]);
+        let mut client = self.client(&judge).await;
+        let found = contents(&mut client, 0).await;
+        assert_eq!(
+            (found.0, found.1.len()),
+            (expected.0, expected.1.len()),
+            "{at}"
+        );
+        assert!(found == *expected, "{at}");
+        (judge, client)
+    }
+}
+
+async fn revision(client: &mut Client) -> i64 {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match client.get("any", None).await {
+            Ok(answer) => return answer.header().unwrap().revision(),
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Returns the revision that was read, which is the latest for 0, and all keys at it.
+async fn contents(client: &mut Client, revision: i64) -> (i64, Vec<Entry>) {
+    let mut kv = client.kv_client().max_decoding_message_size(64 << 20);
+    let options = GetOptions::new().with_all_keys().with_revision(revision);
+    let answer = kv.get("", Some(options)).await.unwrap();
+    let entries = answer.kvs().iter().map(|it| {
+        let numbers = [
+            it.lease(),
+            it.version(),
+            it.create_revision(),
+            it.mod_revision(),
+        ];
+        (it.key().to_vec(), it.value().to_vec(), numbers)
+    });
+    let latest = answer.header().unwrap().revision();
+    (
+        if revision == 0 { latest } else { revision },
+        entries.collect(),
+    )
+}
+
+async fn write(client: &mut Client, value: &str, count: usize) {
+    for number in 0..count {
+        client
+            .put(format!("/k/{number}"), value, None)
+            .await
+            .unwrap();
+    }
+}
+
+async fn compact(client: &mut Client, revision: i64) {
+    let options = CompactionOptions::new().with_physical();
+    client.compact(revision, Some(options)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_outlives_its_store_and_any_moment_is_restored() {
+    let mut backup = Backup::new(Fixture::new(["m1", "judge"]), EtcdRelease::V3_5);
+    let server = backup.start("m1", "m1", &["m1"]);
+    let mut store = StoreServer::start(&backup.fixture.dir);
+    let (identity, recipient) = key(&backup.fixture.dir, "operator");
+    backup.location = "s3://etcd/prod/".to_owned();
+    backup.variables = store.variables().into();
+    backup.variables.push(("ETCDHA_RECIPIENT", recipient));
+    backup
+        .variables
+        .push(("ETCDHA_IDENTITY", identity.display().to_string()));
+    let mut client = backup.client(&server).await;
+    let follower = backup.follow(1, &server, "100ms");
+    follower.caught_up(&mut client).await;
+
+    let lease = client.lease_grant(900, None).await.unwrap().id();
+    let leased = Some(PutOptions::new().with_lease(lease));
+    client.put("/leased", "hush", leased).await.unwrap();
+    write(&mut client, "before", 20).await;
+    follower.caught_up(&mut client).await;
+    let (before, time) = (contents(&mut client, 0).await, Timestamp::now());
+
+    store.kill();
+    let all = Some(DeleteOptions::new().with_prefix());
+    client.delete("/k/", all).await.unwrap();
+    let lags = |it: &FollowerStatus| it.error.is_some() && it.unsaved_since.is_some();
+    follower.wait_for("the outage", lags).await;
+    write(&mut client, "after", 5).await;
+    store.start_again();
+    let last = follower.caught_up(&mut client).await;
+    assert_eq!(backup.counts(), [1, 1, 0]);
+    assert_eq!(backup.list()["periods"][0]["end"]["revision"], last);
+
+    let (judge, mut restored) = backup.assert_restores(&time.to_string(), &before).await;
+    let ttl = restored.lease_time_to_live(lease, None).await.unwrap();
+    assert_eq!(ttl.granted_ttl(), 900);
+    drop(judge);
+    let metrics = fs::read_to_string(follower.dir.join("etcd-follow.prom")).unwrap();
+    assert!(
+        metrics.contains("\netcdha_follower_saved_revision "),
+        "{metrics}"
+    );
+
+    // A later snapshot takes the place of the first one and of all segments so far.
+    let mut save = backup.command(&["snapshot", "save", &backup.location]);
+    backup.reaching(&mut save, &server);
+    run(&mut save).unwrap();
+    backup.expect(0, "prune", &["--keep-last", "1", "--yes"]);
+    assert_eq!(backup.counts(), [1, 0, 0]);
+    let refused = backup.expect(3, "verify", &["--at", &before.0.to_string()]);
+    assert!(
+        refused.stderr.contains(&format!("--at {last}")),
+        "{}",
+        refused.stderr
+    );
+    write(&mut client, "last", 5).await;
+    follower.caught_up(&mut client).await;
+    follower.stop();
+    backup
+        .assert_restores("latest", &contents(&mut client, 0).await)
+        .await;
+}
+
+/// A linear congruential generator with the constants of Knuth's MMIX.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, limit: i64) -> i64 {
+        let next = self.0.wrapping_mul(6_364_136_223_846_793_005);
+        self.0 = next.wrapping_add(1_442_695_040_888_963_407);
+        (self.0 >> 33).cast_signed() % limit
+    }
+}
+
+/// A change may fail, because a member has died or a lease is gone.
+async fn change_at_random(client: &mut Client, random: &mut Random, leases: &mut Vec<i64>) {
+    let key = format!("/k/{}", random.below(60));
+    let value = vec![random.below(256) as u8; random.below(3000) as usize];
+    let lease = leases.last().map(|id| PutOptions::new().with_lease(*id));
+    match random.below(12) {
+        0 => leases.extend(client.lease_grant(900, None).await.ok().map(|it| it.id())),
+        1 => drop(client.lease_revoke(leases.pop().unwrap_or(1)).await),
+        2 => drop(
+            client
+                .delete(key, Some(DeleteOptions::new().with_prefix()))
+                .await,
+        ),
+        3..=5 => {
+            let nested = Txn::new().and_then([TxnOp::put(format!("{key}/b"), "", lease)]);
+            let operations = [
+                TxnOp::delete(format!("/k/{}/a", random.below(60) + 60), None),
+                TxnOp::put(format!("/k/{}/a/", random.below(60)), value, None),
+                TxnOp::delete(key, None),
+                TxnOp::txn(nested),
+            ];
+            drop(client.txn(Txn::new().and_then(operations)).await);
+        }
+        6 | 7 => drop(client.put(key, value, lease).await),
+        _ => drop(client.put(key, value, None).await),
+    }
+}
+
+async fn random_history(release: EtcdRelease) {
+    let names = ["m1", "m2", "m3"];
+    let backup = Backup::new(Fixture::new(["m1", "m2", "m3", "judge"]), release);
+    let start = |index: usize| Some(backup.start(names[index], names[index], &names));
+    let mut servers = [0, 1, 2].map(start);
+    let mut client = backup.client(servers[2].as_ref().unwrap()).await;
+    let followers = [0, 1].map(|it| backup.follow(it + 1, servers[it].as_ref().unwrap(), "100ms"));
+    let (mut random, mut leases) = (Random(seed()), Vec::new());
+    let (mut samples, mut first) = (Vec::new(), 0);
+    for follower in &followers {
+        first = follower.caught_up(&mut client).await;
+    }
+    for round in 0..4 {
+        let killed_at = 20 + random.below(200);
+        for step in 0..300 {
+            if step == killed_at {
+                servers[round % 2] = None;
+            }
+            change_at_random(&mut client, &mut random, &mut leases).await;
+            sleep(Duration::from_millis(10)).await;
+        }
+        // Each follower was given one member, and has had to find another.
+        let mut last = 0;
+        for follower in &followers {
+            last = follower.caught_up(&mut client).await;
+        }
+        let middle = first + 1 + random.below(last - first);
+        samples.push((contents(&mut client, middle).await, None));
+        compact(&mut client, last).await;
+        let hash = client.hash_kv(0).await.unwrap().hash();
+        samples.push((contents(&mut client, 0).await, Some(hash)));
+        servers[round % 2] = start(round % 2);
+        backup
+            .fixture
+            .healthy(servers[round % 2].as_ref().unwrap())
+            .await;
+        first = last;
+    }
+    // The member that is left has no quorum, and must not pass for an idle cluster.
+    servers[0].take();
+    servers[1].take();
+    followers[0]
+        .wait_for("no quorum", |it| it.error.is_some())
+        .await;
+    drop((followers, servers));
+
+    assert_eq!(backup.counts()[1..], [1, 0]);
+    for (expected, hash) in &samples {
+        let (_judge, mut client) = backup
+            .assert_restores(&expected.0.to_string(), expected)
+            .await;
+        let found = client.hash_kv(0).await.unwrap().hash();
+        assert!(
+            hash.is_none_or(|hash| hash == found),
+            "revision {}",
+            expected.0
+        );
+    }
+    let said = backup.expect(0, "verify", &["--at", "latest"]).stderr;
+    let proven = said.split("HashKV up to revision ").nth(1).unwrap();
+    let proven: i64 = proven.split('.').next().unwrap().parse().unwrap();
+    // The first snapshot has revision 1, so a later hash is one that a follower has recorded.
+    assert!(proven > 1, "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_random_history_of_3_4_is_restored_at_random_revisions() {
+    random_history(EtcdRelease::V3_4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_random_history_of_3_5_is_restored_at_random_revisions() {
+    random_history(EtcdRelease::V3_5).await;
+}
+
+/// Restores as etcdutl does by default, which repeats the ids of the cluster and of its member.
+fn restore_plainly(backup: &Backup, snapshot: &Path, data: &str) {
+    let cluster = backup.fixture.initial_cluster(&["m1"]);
+    let (_, url) = cluster.split_once('=').unwrap();
+    let mut command = Command::new(Binaries::find().etcdctl(backup.release).unwrap());
+    command
+        .env("ETCDCTL_API", "3")
+        .args(["snapshot", "restore"])
+        .arg(snapshot);
+    command.args(["--name", "m1", "--initial-cluster", &cluster]);
+    command.args(["--initial-advertise-peer-urls", url]);
+    run(command.arg("--data-dir").arg(backup.fixture.dir.join(data))).unwrap();
+}
+
+async fn breaks(release: EtcdRelease) {
+    let backup = Backup::new(Fixture::new(["m1", "judge"]), release);
+    let server = backup.start("m1", "m1", &["m1"]);
+    let mut client = backup.client(&server).await;
+    write(&mut client, "first", 10).await;
+    let early = backup.fixture.dir.join("early.db");
+    backup
+        .fixture
+        .etcdctl(&server, &["snapshot", "save", early.to_str().unwrap()]);
+
+    // A signal does not lose the segment that is still open.
+    let follower = backup.follow(1, &server, "10m");
+    follower.caught_up(&mut client).await;
+    write(&mut client, "second", 10).await;
+    follower
+        .wait_for("an open segment", |it| it.unsaved_since.is_some())
+        .await;
+    follower.stop();
+    assert_eq!(backup.list()["periods"][0]["end"]["revision"], 21);
+
+    // What it has missed comes in one message, which is larger than gRPC's usual limit.
+    write(&mut client, &"x".repeat(1_400_000), 5).await;
+    let half = [
+        TxnOp::delete("/k/0", None),
+        TxnOp::put("/k/1", "half", None),
+    ];
+    client.txn(Txn::new().and_then(half)).await.unwrap();
+    let follower = backup.follow(1, &server, "100ms");
+    let last = follower.caught_up(&mut client).await;
+    follower.stop();
+    assert_eq!(backup.counts(), [1, 1, 0]);
+
+    // At the revision of a compaction, 3.4 delivers only half of that transaction.
+    compact(&mut client, last).await;
+    write(&mut client, "third", 5).await;
+    let follower = backup.follow(1, &server, "100ms");
+    follower.caught_up(&mut client).await;
+    write(&mut client, "fourth", 3).await;
+    let last = follower.caught_up(&mut client).await;
+    follower.stop();
+    backup
+        .assert_restores("latest", &contents(&mut client, 0).await)
+        .await;
+
+    // A compaction while it is away leaves a gap.
+    let gaps = backup.counts()[2];
+    write(&mut client, "lost", 10).await;
+    compact(&mut client, last + 8).await;
+    let follower = backup.follow(1, &server, "100ms");
+    follower.caught_up(&mut client).await;
+    write(&mut client, "fifth", 3).await;
+    let end = follower.caught_up(&mut client).await;
+    follower.stop();
+    assert_eq!(backup.counts()[2], gaps + 1);
+    let refused = backup.expect(3, "verify", &["--at", &(last + 5).to_string()]);
+    let nearest = format!("--at {last} or --at {}", last + 10);
+    assert!(refused.stderr.contains(&nearest), "{}", refused.stderr);
+    restores(&backup, server, &early, end).await;
+}
+
+/// The cluster is restored behind the follower's back, first without a bump and then with one.
+async fn restores(backup: &Backup, server: Server, early: &Path, end: i64) {
+    drop(server);
+    restore_plainly(backup, early, "plain");
+    let server = backup.start("m1", "plain", &["m1"]);
+    let mut client = backup.client(&server).await;
+    write(&mut client, "another history", end as usize).await;
+    let follower = backup.follow(1, &server, "100ms");
+    follower.caught_up(&mut client).await;
+    let log = fs::read_to_string(follower.dir.join("log")).unwrap();
+    assert!(
+        log.contains(&format!("revision {end} is not the one")),
+        "{log}"
+    );
+    write(&mut client, "sixth", 3).await;
+    follower.caught_up(&mut client).await;
+
+    drop(server);
+    let bump = ["--bump-revision", "200000000000000", "--mark-compacted"];
+    let server = backup.restore("m1", "latest", &bump);
+    let mut client = backup.client(&server).await;
+    follower.caught_up(&mut client).await;
+    write(&mut client, "seventh", 3).await;
+    follower.caught_up(&mut client).await;
+    let expected = contents(&mut client, 0).await;
+    assert_eq!(expected.1.len() as i64, end);
+    backup.assert_restores("latest", &expected).await;
+
+    if backup.release == EtcdRelease::V3_5 {
+        // A new user causes no event, so it takes a snapshot.
+        let (snapshots, deadline) = (backup.counts()[0], Instant::now() + TIMEOUT);
+        client.user_add("alice", "password", None).await.unwrap();
+        let is_saved = || backup.list()["snapshots"][snapshots]["state"] == "proven";
+        while !is_saved() {
+            assert!(Instant::now() < deadline, "no snapshot was saved");
+            sleep(Duration::from_millis(100)).await;
+        }
+        write(&mut client, "eighth", 1).await;
+        follower.caught_up(&mut client).await;
+        let expected = contents(&mut client, 0).await;
+        let (_judge, mut restored) = backup.assert_restores("latest", &expected).await;
+        assert_eq!(restored.user_list().await.unwrap().users(), ["alice"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compactions_and_restores_of_3_4_begin_new_timelines() {
+    breaks(EtcdRelease::V3_4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compactions_and_restores_of_3_5_begin_new_timelines() {
+    breaks(EtcdRelease::V3_5).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_outage_costs_no_more_memory_and_leaves_a_gap_only_after_a_compaction() {
+    let backup = Backup::new(Fixture::new(["m1", "judge"]), EtcdRelease::V3_5);
+    let server = backup.start("m1", "m1", &["m1"]);
+    let mut client = backup.client(&server).await;
+    let follower = backup.follow(1, &server, "100ms");
+    follower.caught_up(&mut client).await;
+    write(&mut client, "first", 3).await;
+    let segments = Path::new(&backup.location).join("segments");
+    let (aside, mut random) = (backup.fixture.dir.join("aside"), Random(seed()));
+    for gaps in [0, 1] {
+        follower.caught_up(&mut client).await;
+        fs::rename(&segments, &aside).unwrap();
+        fs::write(&segments, "not a directory").unwrap();
+        // This is twice as much as the follower keeps, and can't be compressed.
+        for _ in 0..16 {
+            let value = Vec::from_iter((0..1 << 20).map(|_| random.below(256) as u8));
+            client.put("/large", value, None).await.unwrap();
+        }
+        follower
+            .wait_for("the outage", |it| it.error.is_some())
+            .await;
+        if gaps == 1 {
+            let last = revision(&mut client).await;
+            compact(&mut client, last).await;
+        }
+        // The follower would make a new directory if there were none for a moment.
+        let flags = RenameFlags::EXCHANGE;
+        renameat_with(CWD, &aside, CWD, &segments, flags).unwrap();
+        fs::remove_file(&aside).unwrap();
+        follower.caught_up(&mut client).await;
+        write(&mut client, "later", 3).await;
+        follower.caught_up(&mut client).await;
+        assert_eq!(backup.counts(), [1 + gaps, 1 + gaps, gaps]);
+        // The second one was saved while the cluster was compacted at its latest revision.
+        assert_eq!(backup.list()["snapshots"][gaps]["state"], "proven");
+        let expected = contents(&mut client, 0).await;
+        backup.assert_restores("latest", &expected).await;
+    }
+}
