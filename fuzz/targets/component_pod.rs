@@ -27,6 +27,7 @@ pub(crate) fn run(bytes: &[u8]) {
         other_addresses: &[],
         direct_hosts: &[],
         is_stacked: true,
+is_successor: false,
     };
     if let Ok(wanted) = pod.adapted(&change, &stock) {
         wanted.differences(&stock);

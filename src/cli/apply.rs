@@ -238,16 +238,26 @@ pub(super) fn request(
     wait: Duration,
     session: &Session,
 ) -> Result<ApplyRequest, CliError> {
-    let run = &session.run;
     let spec = cluster_source::connect(file.checked.spec, session);
+    request_for(spec, &file.path, etcd, wait, session)
+}
+
+/// Like [`request`], for a cluster that is connected already. `file` is the path of its file.
+pub(super) fn request_for(
+    spec: etcdha_workflow::Cluster,
+    file: &std::path::Path,
+    etcd: &EtcdArgs,
+    wait: Duration,
+    session: &Session,
+) -> Result<ApplyRequest, CliError> {
+    let run = &session.run;
     run.fetch_receipts().map_err(receipt_error)?;
     let removal = RemoveRequest {
         rejoins: true,
         ..RemoveRequest::default()
     };
     Ok(ApplyRequest {
-        spec: spec.clone(),
-        file: std::path::absolute(file.path)?,
+        file: std::path::absolute(file)?,
         declaration: None,
         inputs: Inputs::default(),
         packages: None,
@@ -262,7 +272,9 @@ pub(super) fn request(
             .filter(|it| has_begun_turns(it))
             .cloned()
             .map(Box::new),
+        is_restoring: false,
         add: change_request(&spec, run.state(), wait, AddRequest::new(Vec::new())),
         remove: change_request(&spec, run.state(), wait, removal),
+        spec,
     })
 }

@@ -162,9 +162,9 @@ fn port() -> impl TypedValueParser<Value = u16> {
 /// `NAME=ADDRESS[,ADDRESS…]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberFlag {
-    name: NodeName,
-    address: IpAddr,
-    extra_addresses: Vec<IpAddr>,
+    pub(super) name: NodeName,
+    pub(super) address: IpAddr,
+    pub(super) extra_addresses: Vec<IpAddr>,
 }
 
 impl FromStr for MemberFlag {

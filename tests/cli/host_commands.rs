@@ -193,8 +193,10 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("node sudo", Local),
     ("resume", Passes("resume --yes")),
     ("snapshot drill", Local),
+    ("snapshot extract", Local),
     ("snapshot hashkv", Local),
     ("snapshot inspect", Local),
+    ("snapshot keygen", Local),
     ("snapshot list", Local),
     ("snapshot prune", Local),
     (

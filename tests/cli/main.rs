@@ -37,6 +37,7 @@ mod root;
 mod secrets;
 mod snapshot_damage;
 mod snapshot_drill;
+mod snapshot_moment;
 mod snapshot_others;
 mod snapshot_packed;
 mod snapshot_prune;

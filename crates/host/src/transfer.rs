@@ -1,8 +1,9 @@
 //! Copies a file from one host to another, encrypted with age for a key that exists only in the
 //! memory of the receiving agent. So the operator's machine passes on the keys that all masters
-//! share, and can't read them.
+//! share, and can't read them. The files of a backup leave their hosts in the same way, encrypted
+//! for its recipients.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::Path;
 
 use age::x25519::{Identity, Recipient};
@@ -17,13 +18,7 @@ use crate::remote::Request;
 /// # Errors
 /// The file can't be read, or the copy can't be written.
 pub fn copy(from: &HostPath, to: &HostPath, mode: u32) -> Result<(), FileError> {
-    deliver(to, mode, |recipient| match from.remote() {
-        Some((host, path)) => {
-            let request = Request::ReadEncrypted(path.to_owned(), recipient);
-            Ok(host.request::<()>(&request, &[])?.1)
-        }
-        None => read_encrypted(from.path(), &recipient),
-    })
+    deliver(to, mode, |recipient| encrypted(from, &[recipient]))
 }
 
 /// As [`copy`], for contents that are in no file. They hold a key from the file `origin`, as a
@@ -37,7 +32,7 @@ pub fn send(origin: &HostPath, contents: &[u8], to: &HostPath, mode: u32) -> Res
             let request = Request::Encrypt(path.to_owned(), recipient);
             Ok(host.request::<()>(&request, contents)?.1)
         }
-        None => encrypt(origin.path(), contents, &recipient),
+        None => encrypt(origin.path(), contents, &[recipient]),
     })
 }
 
@@ -62,15 +57,41 @@ fn deliver(
     }
 }
 
-pub(crate) fn read_encrypted(path: &Path, recipient: &str) -> Result<Vec<u8>, FileError> {
-    encrypt(path, &Zeroizing::new(files::read(path)?), recipient)
+/// Has a file's own host encrypt it for these age recipients.
+///
+/// # Errors
+/// The file can't be read, or a recipient is invalid.
+pub fn encrypted(from: &HostPath, recipients: &[String]) -> Result<Vec<u8>, FileError> {
+    match from.remote() {
+        Some((host, path)) => {
+            let request = Request::ReadEncrypted(path.to_owned(), recipients.to_vec());
+            Ok(host.request::<()>(&request, &[])?.1)
+        }
+        None => read_encrypted(from.path(), recipients),
+    }
+}
+
+pub(crate) fn read_encrypted(path: &Path, recipients: &[String]) -> Result<Vec<u8>, FileError> {
+    encrypt(path, &Zeroizing::new(files::read(path)?), recipients)
 }
 
 /// Errors name `path`, from which the contents come.
-pub(crate) fn encrypt(path: &Path, contents: &[u8], recipient: &str) -> Result<Vec<u8>, FileError> {
-    let recipient = recipient.parse::<Recipient>().map_err(io::Error::other);
-    let encrypted = recipient.and_then(|it| age::encrypt(&it, contents).map_err(io::Error::other));
-    encrypted.map_err(failed("encrypt", path))
+pub(crate) fn encrypt(
+    path: &Path,
+    contents: &[u8],
+    recipients: &[String],
+) -> Result<Vec<u8>, FileError> {
+    let encrypt = || {
+        let keys = recipients.iter().map(|it| it.parse());
+        let keys: Vec<Recipient> = keys.collect::<Result<_, _>>().map_err(io::Error::other)?;
+        let encryptor = age::Encryptor::with_recipients(keys.iter().map(|key| key as _));
+        let mut writer = encryptor
+            .map_err(io::Error::other)?
+            .wrap_output(Vec::new())?;
+        writer.write_all(contents)?;
+        writer.finish()
+    };
+    encrypt().map_err(failed("encrypt", path))
 }
 
 pub(crate) fn write_encrypted(

@@ -64,6 +64,14 @@ impl EncryptionConfig {
         })
     }
 
+    /// The names of all its keys.
+    pub fn keys(&self) -> Vec<String> {
+        let keys = self.rules.iter().flat_map(|rule| rule.keys.clone());
+        std::collections::BTreeSet::from_iter(keys)
+            .into_iter()
+            .collect()
+    }
+
     /// Returns true if it has this key for any resource.
     pub fn has_key(&self, key: &str) -> bool {
         self.rules.iter().any(|rule| rule.can_read(Some(key)))

@@ -37,18 +37,19 @@ pub use step::{
     CreatedFile, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile, Reversibility,
     Step, StepError, VotersAfter,
 };
+pub use steps::FirstSegment;
 pub use steps::KeepDirectory;
 pub use steps::{
     Action, AddLearner, CaIssue, CaTarget, ChangeKernel, ChownFiles, CopyCrl, CrlParams, CrlWrite,
     DataSwap, EmptyDir, FileExpectation, InitialPeer, InstallCa, JoinTarget, LeafIssue, LeafParams,
     MARK, MakeLeaves, MakeRequests, MoveLeader, OwnerIds, PlaceCertificates, PrepareDataDir,
-    Promote, REMOVED, ReadyPair, RemoveDir, RemoveFile, RemoveMember, RemoveSnapshot, RemoveUpload,
-    Repoint, RequestIssue, RequestSign, RestartMember, RestoreDataDir, RestoreMark,
-    RestoredCluster, RestoredMember, RetireMember, SET_ASIDE, SetKernel, SetKubeadmState,
-    SetService, SignParams, StageData, StartPod, StartService, StopPod, StopService, Supervisor,
-    SwapPaths, TargetDir, UpdateKubeadmConfig, UpdateMember, VerifyMembers, VerifyRestored,
-    VerifyWriteThrough, WaitApiserver, WaitCaughtUp, WaitPublished, WaitRestored, WaitStarted,
-    WaitStopped, WaitTried, WriteFile,
+    Promote, REMOVED, ReadyPair, RemoveDir, RemoveFile, RemoveMember, RemoveSegments,
+    RemoveSnapshot, RemoveUpload, Repoint, RequestIssue, RequestSign, RestartMember,
+    RestoreDataDir, RestoreMark, RestoredCluster, RestoredMember, RetireMember, SET_ASIDE,
+    SetKernel, SetKubeadmState, SetService, SignParams, StageData, StartPod, StartService, StopPod,
+    StopService, Supervisor, SwapPaths, TargetDir, UpdateKubeadmConfig, UpdateMember,
+    VerifyMembers, VerifyRestored, VerifyWriteThrough, WaitApiserver, WaitCaughtUp, WaitPublished,
+    WaitRestored, WaitStarted, WaitStopped, WaitTried, WriteFile,
 };
 pub use steps::{AllowKubeletAccess, EditKubeProxy, KubeProxyEdit, MarkMaster, WaitComponent};
 pub use steps::{
@@ -62,9 +63,9 @@ pub use steps::{
     WaitClusterVersion, WaitLease, WaitRestarted, WaitTls, etcd_failure, logged_by_pod,
 };
 pub use steps::{
-    CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FirstSnapshot, InstallProgram,
-    JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, RecordRemoval, SetConfigMapServer,
-    SetServer, WaitApi, WaitFrontend,
+    CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FileToPut, FirstSnapshot,
+    InstallProgram, JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, PutFiles,
+    RecordRemoval, SetConfigMapServer, SetServer, WaitApi, WaitFrontend,
 };
 pub use target::Target;
 pub use transient::Transient;

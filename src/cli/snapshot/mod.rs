@@ -1,10 +1,14 @@
 //! `etcdha snapshot`: one file per subcommand.
 
 mod drill;
+mod extract;
 mod hashkv;
 mod inspect;
+mod keygen;
 mod list;
+mod moment;
 mod pack_args;
+mod periods;
 mod prune;
 mod restore;
 mod save;
@@ -12,6 +16,7 @@ mod schedule;
 mod source;
 mod status;
 mod store_args;
+mod total_loss;
 mod verify;
 
 use clap::{Args, Subcommand};
@@ -40,10 +45,12 @@ pub(super) struct SnapshotArgs {
 #[derive(Debug, Subcommand)]
 enum SnapshotCommand {
     Save(Box<save::SaveArgs>),
+    Keygen(keygen::KeygenArgs),
     List(list::ListArgs),
     Inspect(inspect::InspectArgs),
     Verify(verify::VerifyArgs),
     Drill(Box<drill::DrillArgs>),
+    Extract(Box<extract::ExtractArgs>),
     Prune(prune::PruneArgs),
     Schedule(schedule::ScheduleArgs),
     Restore(Box<restore::RestoreArgs>),
@@ -57,16 +64,18 @@ enum SnapshotCommand {
 
 pub(super) fn run(args: &SnapshotArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        SnapshotCommand::Drill(args) => drill::run(args, output),
+        SnapshotCommand::Drill(args) => drill::run(args, session, output),
+        SnapshotCommand::Extract(args) => extract::run(args, output),
         SnapshotCommand::Hashkv(args) => hashkv::run(args, output),
         SnapshotCommand::Inspect(args) => inspect::run(args, output),
+        SnapshotCommand::Keygen(args) => keygen::run(args, output),
         SnapshotCommand::List(args) => list::run(args, session, output),
         SnapshotCommand::Prune(args) => prune::run(args, session, output),
         SnapshotCommand::Save(args) => save::run(args, session, output),
         SnapshotCommand::Schedule(args) => schedule::run(args, session, output),
         SnapshotCommand::Restore(args) => restore::run(args, session, output),
         SnapshotCommand::Status(args) => status::run(args, output),
-        SnapshotCommand::Verify(args) => verify::run(args, output),
+        SnapshotCommand::Verify(args) => verify::run(args, session, output),
     }
 }
 

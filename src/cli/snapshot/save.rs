@@ -7,13 +7,15 @@ use std::time::Instant;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::packing::PackOptions;
-use etcdha_model::{ClientUrl, SnapshotLocation};
-use etcdha_workflow::snapshot;
+use etcdha_model::{ClientUrl, SnapshotLocation, counted, some_of};
+use etcdha_workflow::snapshot::files::FileSources;
 use etcdha_workflow::snapshot::save::{
     Candidate, FailedMember, ObserveError, SaveError, SaveEvents, SavePlan, SaveRequest, Saved,
     Transfer,
 };
+use etcdha_workflow::{Cluster, snapshot};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -35,8 +37,10 @@ use crate::cli::session::Session;
 /// the server's, reads it back, and compares its HashKV with that of every member. Only then does
 /// the file get its name, mode 0600, because it contains every Secret of the cluster. The record
 /// beside it (FILE.json) describes it. With compression or encryption, the plain data never has a
-/// file name on disk. In an S3 store, the object appears when it is complete and checked. See
-/// docs/guides/backups.md.
+/// file name on disk. In an S3 store, the object appears when it is complete and checked.
+///
+/// With a recipient, the CAs, keys and manifests are saved too, encrypted on their hosts, so that
+/// `etcdha restore` can rebuild a cluster that has lost all masters. See docs/guides/backups.md.
 ///
 /// Examples:
 ///   $ etcdha snapshot save /var/backups/etcd/          # etcd-20260203T040506Z.db
@@ -86,7 +90,9 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
         location: args.path.clone(),
         copies: args.to.clone(),
         encoding: args.pack.packing()?,
+        files: file_sources(spec.as_ref(), session)?,
         scratch: args.pack.scratch.clone(),
+        spares_etcd: false,
         store: args.store.access(args.to.iter().chain([&args.path]))?,
         endpoint: args.endpoint.clone(),
         cluster_name: spec.map(|cluster| cluster.spec.name),
@@ -114,6 +120,20 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
             },
         )
     })?
+}
+
+/// Returns where the files for a rebuild are found: on the cluster's hosts, or else on this one.
+pub(in crate::cli) fn file_sources(
+    spec: Option<&Cluster>,
+    session: &Session,
+) -> Result<FileSources, CliError> {
+    let Some(spec) = spec else {
+        return Ok(FileSources::default());
+    };
+    Ok(FileSources {
+        cluster: cluster_source::read(session)?.map(|file| (spec.clone(), file.path)),
+        carried: None,
+    })
 }
 
 /// Observes the cluster and the destinations, plans, and prints the plan's warnings.
@@ -402,12 +422,36 @@ impl Report for SavedReport<'_> {
                 sanitize(why)
             ));
         }
+        if self.is_complete.is_none() {
+            print_files(page, record);
+        }
         if proof.not_compared.iter().any(|(_, why)| is_timeout(why)) {
             page.hint("Next: give the members more time: --timeout 60s");
         }
         let is_remote = |place: &SnapshotLocation| place.path().is_none();
         if !is_remote(place) && !self.saved.copies.iter().any(is_remote) {
             page.hint("Next: keep a copy on another machine, with its record (--to s3://…)");
+        }
+    }
+}
+
+/// Says whether the files for a rebuild were saved, too.
+fn print_files(page: &mut Page, record: &SnapshotRecord) {
+    match &record.files {
+        None => page.remark(
+            "note:",
+            "Without a recipient, the CAs, keys and manifests are not saved, so this snapshot \
+             can't bring back a cluster that has lost all masters. To make a recipient, run: \
+             etcdha snapshot keygen backup.key",
+        ),
+        Some(files) if files.missing.is_empty() => page.line(format!(
+            "The {} for a rebuild of the cluster are saved beside it, encrypted.",
+            counted(files.count, "file")
+        )),
+        Some(files) => {
+            let missing = some_of(files.missing.iter().map(String::as_str));
+            let text = format!("a rebuild of the cluster would lack {missing}");
+            page.remark(&Style::Warn.paint("warning:"), &sanitize(&text));
         }
     }
 }

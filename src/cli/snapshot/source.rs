@@ -4,14 +4,19 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_formats::snapshot::packing::UnpackError;
+use etcdha_formats::snapshot::segments::At;
 use etcdha_model::{RefusalId, SnapshotLocation};
 use etcdha_workflow::snapshot;
+use etcdha_workflow::snapshot::files::OpenedFiles;
 use etcdha_workflow::snapshot::inspect::COPY_INSTEAD;
 use etcdha_workflow::snapshot::source::{Source, SourceError, SourceProgress, SourceRequest};
-use etcdha_workflow::snapshot::store::list_snapshots;
+use etcdha_workflow::snapshot::store::{
+    SnapshotListing, StoredSnapshot, list_snapshots, list_with_segments,
+};
 use jiff::Timestamp;
 
 use super::list::{list_error, warn_of_future_dates};
+use super::moment;
 use super::store_args::{self, StoreArgs};
 use crate::cli::error::CliError;
 use crate::cli::exit_code::ExitCode;
@@ -26,17 +31,28 @@ pub(super) struct SourceArgs {
     #[arg(value_name = "FILE", value_parser = store_args::read_location_parser())]
     pub(super) file: SnapshotLocation,
 
+    /// The moment of a continuous backup to use: a time such as 2026-02-03T14:05:00Z, a revision,
+    /// or latest
+    // ETCDHA_AT is the time of day of a schedule.
+    #[arg(
+        long,
+        value_name = "MOMENT",
+        env = "ETCDHA_AT_MOMENT",
+        help_heading = "Target"
+    )]
+    at: Option<At>,
+
     #[command(flatten)]
     unpack: UnpackArgs,
     #[command(flatten)]
-    store: StoreArgs,
+    pub(super) store: StoreArgs,
 }
 
 /// Flags for reading a compressed or encrypted snapshot.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Compressed or encrypted snapshots")]
 struct UnpackArgs {
-    /// Secret key that the snapshot is encrypted to, as age-keygen writes it; mode 0600
+    /// Secret key that the snapshot is encrypted to, from snapshot keygen; mode 0600
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
 
@@ -46,6 +62,10 @@ struct UnpackArgs {
 }
 
 impl SourceArgs {
+    pub(super) fn has_identity(&self) -> bool {
+        self.unpack.identity.is_some()
+    }
+
     fn request(&self) -> Result<SourceRequest, CliError> {
         Ok(SourceRequest {
             location: self.file.clone(),
@@ -94,26 +114,97 @@ impl From<CliError> for OpenError {
     }
 }
 
-/// Opens the snapshot, showing progress if it has to be fetched or decoded.
+/// Opens the snapshot, showing progress if it has to be fetched, decoded or built.
 pub(super) fn open(args: &SourceArgs, output: &Output) -> Result<Source, OpenError> {
+    open_or(args, None, output)
+}
+
+/// Like [`open`], but a directory stands for the latest moment of its continuous backup.
+pub(super) fn open_latest(args: &SourceArgs, output: &Output) -> Result<Source, OpenError> {
+    open_or(args, Some(At::Latest), output)
+}
+
+/// `default` is the moment that a directory stands for; without one, it is the newest snapshot.
+fn open_or(args: &SourceArgs, default: Option<At>, output: &Output) -> Result<Source, OpenError> {
     let mut request = args.request()?;
     let is_directory = match &request.location {
         SnapshotLocation::Path(path) => path.is_dir(),
         SnapshotLocation::Object(object) => object.key.is_empty() || object.key.ends_with('/'),
     };
-    if is_directory {
-        request.location = newest(&request, output)?;
-        output.note(format!(
-            "The newest is {}.",
-            sanitize(&request.location.to_string())
-        ));
+    match (is_directory, args.at) {
+        (false, None) => return open_at(&request, output),
+        (false, Some(at)) => return open_continued(request, at, output),
+        (true, _) => {}
     }
+    let at = args.at.or(default);
+    let found = list(&request, at.is_some())?;
+    let newest = newest(&request.location, &found, output)?;
+    if let Some(at) = at.filter(|at| *at != At::Latest || may_be_continued(newest, &found)) {
+        return moment::open(&request, &found, at, output);
+    }
+    request.location = newest.location.clone();
+    output.note(format!(
+        "The newest is {}.",
+        sanitize(&request.location.to_string())
+    ));
     open_at(&request, output)
 }
 
-/// Finds the newest snapshot in a directory or below a prefix. All must be of the same cluster.
-fn newest(request: &SourceRequest, output: &Output) -> Result<SnapshotLocation, CliError> {
-    let (place, now) = (&request.location, Timestamp::now());
+/// False if there are no segments. Also false if a damaged or foreign snapshot is later than all of
+/// them, because it must not be passed over silently.
+fn may_be_continued(newest: &StoredSnapshot, found: &SnapshotListing) -> bool {
+    let mut segments = found.timelines.iter().flat_map(|it| &it.segments);
+    let is_base = newest.as_base(Timestamp::now()).is_some();
+    segments.any(|segment| is_base || segment.name.until > newest.taken_at)
+}
+
+/// Opens a moment from the snapshot that was named and the segments beside it.
+fn open_continued(
+    mut request: SourceRequest,
+    at: At,
+    output: &Output,
+) -> Result<Source, OpenError> {
+    let (file, now) = (request.location.clone(), Timestamp::now());
+    request.location = match &file {
+        SnapshotLocation::Path(path) => Path::new(".").join(path).with_file_name("").into(),
+        SnapshotLocation::Object(object) => SnapshotLocation::Object(object.parent()),
+    };
+    let mut found = list(&request, true)?;
+    let is_named = |one: &StoredSnapshot| one.location.name() == file.name();
+    found
+        .snapshots
+        .retain(|one| is_named(one) && one.as_base(now).is_some());
+    if found.snapshots.is_empty() {
+        let what = format!("{file} is not an intact snapshot with a record, which --at needs");
+        let fix = "name the directory of the backup, or its prefix with a final slash";
+        return Err(CliError::usage(what).fix(fix).into());
+    }
+    moment::open(&request, &found, at, output)
+}
+
+/// Opens the files that were saved with a snapshot. Returns `None` if it has none.
+pub(super) fn open_files(
+    args: &SourceArgs,
+    source: &Source,
+) -> Result<Option<OpenedFiles>, OpenError> {
+    open_files_at(&args.request()?, source)
+}
+
+/// Like [`open_files`], for a location that is already resolved.
+pub(super) fn open_files_at(
+    request: &SourceRequest,
+    source: &Source,
+) -> Result<Option<OpenedFiles>, OpenError> {
+    let opened = block_on(snapshot::files::open(request, source))?;
+    opened.map_err(|error| OpenError {
+        is_damage: error.is_damage(),
+        error: source_error(error),
+    })
+}
+
+/// Lists a directory or a prefix.
+fn list(request: &SourceRequest, with_segments: bool) -> Result<SnapshotListing, CliError> {
+    let (place, store, now) = (&request.location, request.store.as_ref(), Timestamp::now());
     if let Some(data) = place.path().filter(|path| is_data_directory(path)) {
         let what = format!(
             "{} is an etcd data directory, not a snapshot",
@@ -121,9 +212,21 @@ fn newest(request: &SourceRequest, output: &Output) -> Result<SnapshotLocation, 
         );
         return Err(CliError::usage(what).fix(COPY_INSTEAD));
     }
-    let found =
-        block_on(list_snapshots(place, request.store.as_ref(), now))?.map_err(list_error)?;
-    warn_of_future_dates(&found.snapshots, now, output);
+    let found = if with_segments {
+        block_on(list_with_segments(place, store, now))?
+    } else {
+        block_on(list_snapshots(place, store, now))?
+    };
+    found.map_err(list_error)
+}
+
+/// Finds the newest snapshot of a listing. All must be of the same cluster.
+fn newest<'a>(
+    place: &SnapshotLocation,
+    found: &'a SnapshotListing,
+    output: &Output,
+) -> Result<&'a StoredSnapshot, CliError> {
+    warn_of_future_dates(&found.snapshots, Timestamp::now(), output);
     let Some(newest) = found.snapshots.last() else {
         return Err(CliError::failed(format!("{place} holds no snapshot"))
             .fix("name the file, or see what is there: etcdha snapshot list LOCATION"));
@@ -137,7 +240,7 @@ fn newest(request: &SourceRequest, output: &Output) -> Result<SnapshotLocation, 
         let what = format!("{place} holds snapshots of several clusters, such as {names}");
         return Err(CliError::usage(what).fix("name the snapshot itself"));
     }
-    Ok(newest.location.clone())
+    Ok(newest)
 }
 
 /// True for `/var/lib/etcd`, and for the `member` within.
@@ -211,7 +314,7 @@ impl OpenProgress<'_> {
     }
 }
 
-fn source_error(error: SourceError) -> CliError {
+pub(super) fn source_error(error: SourceError) -> CliError {
     match error {
         SourceError::Interrupted => CliError::interrupted(),
         SourceError::Secret(error) => store_args::secret_file_error(error),
@@ -235,6 +338,8 @@ fn source_error(error: SourceError) -> CliError {
             source,
             recipients,
         } => unpack(&place.to_string(), &source, &recipients),
+        SourceError::DamagedFiles { .. } => CliError::failed(error.to_string())
+            .fix("take another snapshot, or another copy of this one"),
         SourceError::MoreThanRecorded { .. } => CliError::failed(error.to_string())
             .fix("it is not what was saved; take another snapshot"),
         SourceError::NoSpace {

@@ -320,6 +320,7 @@ fn recorded_otherwise(snapshot: &Path, dir: &Path) -> PathBuf {
             hash: 1,
         },
         stored: None,
+        files: None,
         equal_to: vec!["m1".into()],
     };
     fs::write(record_path(&copy), record.to_json().unwrap()).unwrap();

@@ -15,7 +15,7 @@ use crate::kubernetes::masters::{Masters, READY};
 use crate::member_add::run::StepEvent;
 use crate::support::{PROGRAM, json};
 
-const ENCRYPTION: &str = "/etc/kubernetes/encryption/config.yaml";
+pub(super) const ENCRYPTION: &str = "/etc/kubernetes/encryption/config.yaml";
 const SETTINGS: &str = "apiServer:
   extraArgs: [{name: encryption-provider-config, value: /encryption/config.yaml}]
   extraVolumes:
@@ -77,6 +77,15 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     let result = "with 3 of 3 members healthy and 3 of 3 apiservers ready.";
     assert!(output.contains(result), "{output}");
     is_complete(masters);
+
+    masters.run_expecting(0, &["reset", "w2", "--yes"]);
+    assert!(masters.kubectl("m2").get_json(&["node", "w2"]).is_err());
+    assert!(
+        !masters
+            .host("w2")
+            .path("/etc/kubernetes/kubelet.conf")
+            .exists()
+    );
 }
 
 #[test]
@@ -236,7 +245,9 @@ pub(super) enum Fault {
 pub(super) fn interrupt_every_step(masters: &Masters, command: &str, fault: Fault) {
     let (mut seen, mut last_fault) = (BTreeSet::new(), Instant::now());
     'runs: loop {
-        let mut run = masters.start(&[command, "--yes", "--output=wide"]);
+        let mut run = masters.start(&Vec::from_iter(
+            command.split(' ').chain(["--yes", "--output=wide"]),
+        ));
         while let Some(event) = run.next() {
             let StepEvent::Started(step) = event else {
                 continue;
@@ -290,6 +301,17 @@ pub(super) fn interrupt_every_step(masters: &Masters, command: &str, fault: Faul
 
 /// The cluster, and the file that the first command of docs/start/one-to-three.md writes.
 fn stock(names: &[&str]) -> Masters {
+    let masters = with_encryption(names);
+    let workers = [masters.host("m3"), masters.host("w1")];
+    masters.join().workers(&workers).unwrap();
+    let secret = ["create", "secret", "generic", "old", "--from-literal=a=b"];
+    masters.kubectl("m1").run(&secret).unwrap();
+    discover_as_documented(&masters);
+    masters
+}
+
+/// Hosts of which m1 is a stock master that encrypts Secrets.
+pub(super) fn with_encryption(names: &[&str]) -> Masters {
     let mut masters = Masters::booted(BedConfig::new(PROGRAM).systemd_hosts(names));
     let m1 = masters.host("m1");
     let key = m1.check(&["sh", "-c", "head -c 32 /dev/urandom | base64"]);
@@ -301,11 +323,6 @@ fn stock(names: &[&str]) -> Masters {
     m1.write(ENCRYPTION, &config).unwrap();
     m1.check(&["chmod", "600", ENCRYPTION]).unwrap();
     masters.init(SETTINGS);
-    let workers = [masters.host("m3"), masters.host("w1")];
-    masters.join().workers(&workers).unwrap();
-    let secret = ["create", "secret", "generic", "old", "--from-literal=a=b"];
-    masters.kubectl("m1").run(&secret).unwrap();
-    discover_as_documented(&masters);
     masters
 }
 
@@ -457,7 +474,7 @@ pub(super) fn run_pod_with(
     .unwrap()
 }
 
-fn container_of(masters: &Masters, through: &str, pod: &str) -> anyhow::Result<String> {
+pub(super) fn container_of(masters: &Masters, through: &str, pod: &str) -> anyhow::Result<String> {
     let pod = masters.kubectl(through).get_json(&["pod", pod])?;
     let container = &pod["status"]["containerStatuses"][0];
     anyhow::ensure!(container["state"]["running"].is_object(), "{container}");
@@ -499,7 +516,7 @@ fn is_complete(masters: &Masters) {
 }
 
 /// Leaves a host that is off as a new installation with the same address and ssh key would be.
-fn reinstall(host: &Host) {
+pub(super) fn reinstall(host: &Host) {
     for directory in [
         "/etc/etcdha",
         "/etc/kubernetes",

@@ -14,6 +14,7 @@ mod maintenance;
 mod other_releases;
 mod repoint;
 mod restore;
+mod total_loss;
 mod upgrade;
 mod verdict;
 mod worst_day;

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::saved_files::RecordedFiles;
+
 /// Version of the document.
 const API_VERSION: &str = "etcdha.dev/v1alpha1";
 const KIND: &str = "Snapshot";
@@ -40,6 +42,9 @@ pub struct SnapshotRecord {
     /// The file as stored; absent in records that predate compression and encryption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored: Option<RecordedFile>,
+    /// The archive of files beside it. A snapshot that is not encrypted has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<RecordedFiles>,
     /// The hash of its key space.
     pub hash_kv: RecordedHash,
     /// The names of the members that returned the same hash when it was taken, which verifies it
@@ -215,6 +220,7 @@ pub fn example_record() -> SnapshotRecord {
             size_bytes: 2_048,
             sha256: "11".repeat(32),
         }),
+        files: None,
         hash_kv: RecordedHash {
             revision: i64::MAX,
             compact_revision: -1,

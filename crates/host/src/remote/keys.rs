@@ -4,7 +4,7 @@
 //!
 //! Invariant: reading a whole remote file never returns a private key, whatever the caller. Only
 //! snapshots and databases are read in parts. A key leaves its host only through
-//! [`crate::transfer`], encrypted for another host.
+//! [`crate::transfer`], encrypted for another host or for the recipients of a backup.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -119,7 +119,7 @@ pub(crate) enum Request {
     /// The agent's public key, for [`transfer::copy`].
     Recipient,
     /// [`transfer::read_encrypted`].
-    ReadEncrypted(PathBuf, String),
+    ReadEncrypted(PathBuf, Vec<String>),
     /// [`transfer::encrypt`], of the frame's bytes with the keys in place of their placeholders.
     Encrypt(PathBuf, String),
     /// [`transfer::write_encrypted`].
@@ -184,11 +184,11 @@ impl Request {
         let contents = |path: &Path| keys::with_keys(store, &bytes).map_err(failed("write", path));
         let response = match self {
             Self::Read(path) => return read_response(store, &path),
-            Self::ReadEncrypted(path, recipient) => {
-                return Ok((encode(&()), transfer::read_encrypted(&path, &recipient)?));
+            Self::ReadEncrypted(path, recipients) => {
+                return Ok((encode(&()), transfer::read_encrypted(&path, &recipients)?));
             }
             Self::Encrypt(path, recipient) => {
-                let encrypted = transfer::encrypt(&path, &contents(&path)?, &recipient)?;
+                let encrypted = transfer::encrypt(&path, &contents(&path)?, &[recipient])?;
                 return Ok((encode(&()), encrypted));
             }
             Self::ReadPart(path, offset, length) => {

@@ -20,6 +20,17 @@ pub struct InitConfig {
     components: Vec<Value>,
 }
 
+/// What a rebuilt master takes over from the one in a backup, apart from its pods.
+#[derive(Clone, Default)]
+pub struct RestoredSettings {
+    /// The names and addresses at which clients reach the API.
+    pub apiserver_names: Vec<String>,
+    pub kubelet: super::KubeletConfiguration,
+    pub kubelet_flags: Vec<(String, String)>,
+    /// The socket of the container runtime, unless kubeadm is to look for it.
+    pub cri_socket: Option<String>,
+}
+
 impl InitConfig {
     /// Adds `rendered`, the cluster file as [`super::KubeadmFile::Init`], to the user's file.
     ///
@@ -45,6 +56,60 @@ impl InitConfig {
             init,
             components,
         })
+    }
+
+    /// Makes it the configuration of a master whose etcd already has a cluster's objects. kubeadm
+    /// must then write only the host's files, because its other phases would overwrite the
+    /// cluster's settings.
+    ///
+    /// # Errors
+    /// The document has no known version of kubeadm's API.
+    pub fn adapt_to_restore(&mut self, old: &RestoredSettings) -> Result<(), String> {
+        let skipped = [
+            "upload-config",
+            "mark-control-plane",
+            "bootstrap-token",
+            "addon",
+        ];
+        if let Value::Array(phases) = &mut self.init["skipPhases"] {
+            phases.extend(skipped.map(Value::from));
+            // This phase needs the token, and kubeadm before 1.26 does not know its name.
+            if self.cluster.version().is_none_or(|it| it.at_least(26)) {
+                phases.push("show-join-command".into());
+            }
+        }
+        let api = api_of(&self.init)?;
+        let registration = &mut self.init["nodeRegistration"];
+        let mut all = flags(registration.get("kubeletExtraArgs")).unwrap_or_default();
+        all.extend(old.kubelet_flags.iter().cloned());
+        registration["kubeletExtraArgs"] = api.arguments(all);
+        if let Some(socket) = &old.cri_socket {
+            registration["criSocket"] = socket.as_str().into();
+        }
+        if let Value::Array(names) = &mut self.cluster.document["apiServer"]["certSANs"] {
+            for name in old
+                .apiserver_names
+                .iter()
+                .map(|it| Value::from(it.as_str()))
+            {
+                if !names.contains(&name) {
+                    names.push(name);
+                }
+            }
+        }
+        if !old.kubelet.fields.is_empty() {
+            let mut document = Value::Object(old.kubelet.fields.clone());
+            document["apiVersion"] = "kubelet.config.k8s.io/v1beta1".into();
+            document["kind"] = "KubeletConfiguration".into();
+            self.components.retain(|it| it["kind"] != document["kind"]);
+            self.components.push(document);
+        }
+        Ok(())
+    }
+
+    /// Lets kubeadm apply the patches in this directory to the manifests that it writes.
+    pub fn use_patches(&mut self, directory: &str) {
+        self.init["patches"] = json!({"directory": directory});
     }
 
     /// The file, whose documents are JSON. It may hold the user's tokens.

@@ -31,7 +31,7 @@ pub use api::KubeadmApi;
 pub use error::KubeadmError;
 pub use etcd::{KubeadmEtcd, check_stacked_release};
 use etcdha_model::{ClusterSpec, MemberSpec};
-pub use init::{InitConfig, NewMaster};
+pub use init::{InitConfig, NewMaster, RestoredSettings};
 pub use join::{JoinConfig, JoiningNode, render_join};
 pub use kubeconfig::{KubeconfigServerError, embedded_certificates, server_of, with_server};
 pub use kubelet::KubeletConfiguration;

@@ -6,15 +6,15 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::datadir::wal::SEGMENT_NAME;
-use etcdha_host::files;
 use etcdha_host::node::Node;
+use etcdha_host::{files, stat};
 use etcdha_model::RefusalId;
 use serde::{Deserialize, Serialize};
 
-use super::Operation;
 use super::kubeadm_reset::ETCD_MANIFEST;
 use super::static_pod::{APISERVER, explain};
 use super::tool::{self, KUBEADM_CONFIG, KUBEADM_TIMEOUT};
+use super::{KubeadmJoin, Operation};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
@@ -39,6 +39,8 @@ pub struct InitFiles {
     pub config: String,
     /// The first member of a stacked etcd.
     pub etcd: Option<FirstMember>,
+    /// The files to put into [`KubeadmJoin::PATCHES`], by name. They may hold credentials.
+    pub patches: Vec<(String, String)>,
 }
 
 /// A member that starts from a prepared log. So its manifest can forbid bootstrapping a cluster
@@ -48,14 +50,19 @@ pub struct FirstMember {
     pub manifest: String,
     /// Its data directory.
     pub data_dir: PathBuf,
-    /// The first segment of its WAL.
-    pub segment: Vec<u8>,
+    /// The first segment of its WAL, or `None` if its data has been restored.
+    pub segment: Option<Vec<u8>>,
 }
 
 impl FirstMember {
     /// Keeps the data of a run that was interrupted.
     fn install(&self, node: &Node) -> Result<(), StepError> {
         let member = self.data_dir.join("member");
+        let Some(segment) = &self.segment else {
+            // The nodes trust this master, and would stop their pods if its etcd were empty.
+            stat::require(node.path(member.join("snap/db")))?;
+            return write(node, ETCD_MANIFEST, &self.manifest);
+        };
         let wal = member.join("wal");
         for directory in [&self.data_dir, &member, &wal] {
             files::ensure_dir(node.path(directory), 0o700)?;
@@ -63,7 +70,7 @@ impl FirstMember {
         let names = files::list(node.path(&wal))?;
         let is_segment = |name| Path::new(name).extension().is_some_and(|it| it == "wal");
         if !names.iter().any(is_segment) {
-            files::write_new(node.path(wal.join(SEGMENT_NAME)), &self.segment, 0o600)?;
+            files::write_new(node.path(wal.join(SEGMENT_NAME)), segment, 0o600)?;
         }
         write(node, ETCD_MANIFEST, &self.manifest)
     }
@@ -85,6 +92,8 @@ pub enum InitPart {
     Ca,
     /// Creates the cluster.
     Cluster,
+    /// Starts the first master of a cluster whose etcd has its objects already.
+    Restored,
 }
 
 impl fmt::Display for KubeadmInit {
@@ -93,6 +102,7 @@ impl fmt::Display for KubeadmInit {
             InitPart::Preflight => "kubeadm: check the host and pull the images",
             InitPart::Ca => "kubeadm: make the cluster's CA",
             InitPart::Cluster => "kubeadm: create the cluster",
+            InitPart::Restored => "kubeadm: start a control plane on the restored data",
         })
     }
 }
@@ -103,6 +113,7 @@ impl Operation for KubeadmInit {
             InitPart::Preflight => Reversibility::NotNeeded,
             InitPart::Ca => Reversibility::Leaves("the new CA is kept"),
             InitPart::Cluster => Reversibility::Irreversible("etcdha reset"),
+            InitPart::Restored => Reversibility::Irreversible("the nodes begin to use it"),
         }
     }
 
@@ -114,21 +125,32 @@ impl Operation for KubeadmInit {
     ) -> Result<Outcome, StepError> {
         let node = context.node(on)?;
         let missing = || StepError::Missing("this step has no configuration".into());
-        let InitFiles { config, etcd } = self.files.get().ok_or_else(missing)?;
+        let InitFiles {
+            config,
+            etcd,
+            patches,
+        } = self.files.get().ok_or_else(missing)?;
+        let path_of = |(name, _): &(String, String)| format!("{}/{name}", KubeadmJoin::PATCHES);
+        let paths: Vec<_> = patches.iter().map(path_of).collect();
+        let patches = paths.iter().zip(patches);
+        let patches = patches.map(|(path, (_, text))| (path.as_str(), text.as_bytes()));
+        let contents: Vec<_> = patches
+            .chain([(KUBEADM_CONFIG, config.as_bytes())])
+            .collect();
         let ignored = self.ignored_checks.join(",");
         let ignored = format!("--ignore-preflight-errors={ignored}");
         let kubeadm = |args: &[&str]| {
             let mut command = [&["kubeadm", "init"], args, &["--config", KUBEADM_CONFIG]].concat();
             command.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
             let call = || tool::run(node, &command, KUBEADM_TIMEOUT, None, progress);
-            tool::with_files(node, &[(KUBEADM_CONFIG, config.as_bytes())], call)
+            tool::with_files(node, &contents, call)
         };
         match self.part {
             InitPart::Preflight => {
                 kubeadm(&["phase", "preflight"]).map_err(|error| refusal(on, error))?;
             }
             InitPart::Ca => kubeadm(&["phase", "certs", "ca"])?,
-            InitPart::Cluster => {
+            InitPart::Cluster | InitPart::Restored => {
                 write(node, Self::UNFINISHED, "")?;
                 etcd.iter().try_for_each(|member| member.install(node))?;
                 let created = kubeadm(&["--skip-token-print", "--skip-certificate-key-print"]);
@@ -142,6 +164,9 @@ impl Operation for KubeadmInit {
     async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
         match self.part {
             InitPart::Preflight | InitPart::Ca => Ok(()),
+            InitPart::Restored => Err(StepError::Missing(format!(
+                "the nodes may be using the control plane of {on} by now"
+            ))),
             InitPart::Cluster => Err(StepError::Missing(format!(
                 "{on} may have a control plane by now; etcdha reset removes it"
             ))),

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
 
-/// The Node and its new labels. Its other labels and its taints stay.
+/// The Node and its new labels. Its other labels stay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkMaster {
     /// The apiserver to use.
@@ -24,6 +24,12 @@ pub struct MarkMaster {
     pub node: String,
     /// The labels to set.
     pub labels: BTreeMap<String, String>,
+    /// The annotations to set.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
+    /// The taints that replace its own. If there are none, its own stay.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub taints: Vec<serde_json::Value>,
 }
 
 impl fmt::Display for MarkMaster {
@@ -44,7 +50,13 @@ impl Operation for MarkMaster {
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let path = format!("/api/v1/nodes/{}", self.node);
-        let patch = json!({"metadata": {"labels": self.labels}});
+        let mut patch = json!({"metadata": {"labels": self.labels}});
+        if !self.annotations.is_empty() {
+            patch["metadata"]["annotations"] = json!(self.annotations);
+        }
+        if !self.taints.is_empty() {
+            patch["spec"] = json!({"taints": self.taints});
+        }
         self.api.access(context)?.patch(&path, &patch).await?;
         Ok(Outcome::Plain)
     }

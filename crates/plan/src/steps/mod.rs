@@ -25,6 +25,7 @@ mod edit_kube_proxy;
 mod enable_downgrade;
 mod enable_unit;
 mod expectation;
+mod first_segment;
 mod first_snapshot;
 mod force_raft_snapshot;
 mod import_images;
@@ -49,11 +50,13 @@ mod place_certificates;
 mod prepare_data_dir;
 mod promote;
 mod pull_image;
+mod put_files;
 mod record_removal;
 mod reload_service;
 mod remove_dir;
 mod remove_file;
 mod remove_member;
+mod remove_segments;
 mod remove_snapshot;
 mod remove_upload;
 mod replace_address;
@@ -135,6 +138,7 @@ pub use enable_downgrade::EnableDowngrade;
 pub use enable_unit::EnableUnit;
 pub use expectation::FileExpectation;
 pub(super) use expectation::sha256;
+pub use first_segment::FirstSegment;
 pub use first_snapshot::FirstSnapshot;
 pub use force_raft_snapshot::ForceRaftSnapshot;
 pub use import_images::ImportImages;
@@ -156,11 +160,13 @@ pub use place_certificates::{PlaceCertificates, ReadyPair};
 pub use prepare_data_dir::PrepareDataDir;
 pub use promote::Promote;
 pub use pull_image::PullImage;
+pub use put_files::{FileToPut, PutFiles};
 pub use record_removal::RecordRemoval;
 pub use reload_service::ReloadService;
 pub use remove_dir::RemoveDir;
 pub use remove_file::RemoveFile;
 pub use remove_member::RemoveMember;
+pub use remove_segments::RemoveSegments;
 pub use remove_snapshot::RemoveSnapshot;
 pub use remove_upload::RemoveUpload;
 pub use replace_address::ReplaceAddress;
@@ -351,6 +357,8 @@ actions! {
     WriteFile(WriteFile),
     /// Copies one of the operator's files, which may hold a secret.
     CopySecret(CopySecret),
+    /// Writes files that only this run has in memory.
+    PutFiles(PutFiles),
     /// Installs the running etcdha.
     InstallProgram(InstallProgram),
     /// Installs programs, units and configuration from packages.
@@ -361,6 +369,8 @@ actions! {
     ImportImages(ImportImages),
     /// Runs a snapshot schedule's job once.
     FirstSnapshot(FirstSnapshot),
+    /// Starts a continuous backup, and waits until it works.
+    FirstSegment(FirstSegment),
     /// Waits until the front end's pod or unit runs.
     WaitFrontend(WaitFrontend),
     /// Removes a file.
@@ -429,6 +439,8 @@ actions! {
     VerifyMembers(VerifyMembers),
     /// Removes a stored snapshot.
     RemoveSnapshot(RemoveSnapshot),
+    /// Removes the oldest segments of a continuous backup.
+    RemoveSegments(RemoveSegments),
     /// Removes the parts of an interrupted snapshot upload.
     RemoveUpload(RemoveUpload),
     /// Replaces a kube-apiserver's manifest.

@@ -1,10 +1,11 @@
-//! Removes a stored snapshot, and then its record. A run that is killed in between leaves a record
-//! for the next run to find.
+//! Removes a stored snapshot, its files, and then its record. A run that is killed in between leaves
+//! a record for the next run to find.
 
 use std::fmt;
 use std::path::Path;
 
 use etcdha_clients::s3::S3Client;
+use etcdha_formats::snapshot::saved_files::FILES_SUFFIX;
 use etcdha_formats::snapshot::{SnapshotRecord, record_path};
 use etcdha_host::HostPath;
 use etcdha_host::files;
@@ -60,6 +61,7 @@ fn remove_file(path: &HostPath, step: &RemoveSnapshot) -> Result<Outcome, StepEr
     };
     ensure_same(&bytes, &record_path.to_string(), step)?;
     files::remove(path)?;
+    files::remove(path.with_file_name(format!("{}{FILES_SUFFIX}", name.display())))?;
     files::remove(&record_path)?;
     Ok(Outcome::Plain)
 }
@@ -76,6 +78,10 @@ async fn remove_object(
     };
     ensure_same(&bytes, &format!("{object}.json"), step)?;
     client.remove(&object.key).await?;
+    if SnapshotRecord::parse(&bytes).is_ok_and(|record| record.files.is_some()) {
+        let archive = format!("{}{FILES_SUFFIX}", object.key);
+        client.remove(&archive).await?;
+    }
     client.remove(&record).await?;
     Ok(Outcome::Plain)
 }

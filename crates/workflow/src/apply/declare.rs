@@ -32,7 +32,7 @@ pub(super) struct Defaults {
 }
 
 /// The answer of an apiserver that refuses anonymous requests.
-const UNAUTHORIZED: u16 = 401;
+pub(super) const UNAUTHORIZED: u16 = 401;
 
 /// Returns true if the front ends' checks would be refused. They are anonymous, unless the operator
 /// has given the nodes a client certificate for them.
@@ -156,7 +156,7 @@ impl Defaults {
         (ClusterSpec::parse(&text).ok()?.spec == wanted).then_some(text)
     }
 
-    fn set(&self, spec: &mut ClusterSpec) {
+    pub(super) fn set(&self, spec: &mut ClusterSpec) {
         if let Some((endpoint, vip)) = &self.endpoint {
             spec.apiserver.control_plane_endpoint = Some(endpoint.clone());
             spec.frontend.vip = Some(*vip);

@@ -4,7 +4,7 @@
 //! `observe.rs` and `check_hosts.rs` collect the facts, from which the crate `planner` refuses or lists
 //! the phases. `phase.rs` plans each when its turn comes. `create/` comes before all that.
 //!
-//! Invariant: nothing that is only missing from the file is removed.
+//! Invariant: nothing that is only missing from the file is removed, except the schedule of `backup:`.
 
 mod absent;
 mod check_hosts;
@@ -20,8 +20,10 @@ mod newcomers;
 mod observe;
 mod phase;
 mod preflight;
+pub mod rebuild;
 pub mod reset;
 mod resolve;
+mod schedule;
 mod shared_files;
 mod stage;
 mod still_used;
@@ -91,6 +93,9 @@ pub struct ApplyRequest {
     pub is_continued: bool,
     /// The run that is continued, if it was restarting members in turn.
     pub interrupted: Option<Box<Receipt>>,
+    /// True at the end of a rebuild by `restore`. A schedule that can't be installed is then only a
+    /// warning.
+    pub is_restoring: bool,
 }
 
 impl ApplyRequest {
@@ -179,6 +184,7 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     let gets_blind_checks = spec.frontend.accept != request.spec.frontend.accept;
     request.set_spec(spec.clone());
     let (mut plan, course) = if is_new {
+        schedule::check_bare_hosts(&request)?;
         let creation = Box::pin(Creation::plan(request)).await?;
         (creation.plan.clone(), Course::Create(Box::new(creation)))
     } else {

@@ -108,7 +108,15 @@ fn read_cluster_file(path: &Path) -> Result<Option<ClusterFile>, ClusterFileErro
     let Some(bytes) = files::read_optional(path)? else {
         return Ok(None);
     };
-    let text = decode_text(&bytes).map_err(|InvalidText { offset }| ClusterFileError::NotText {
+    parse_cluster_file(path, &bytes).map(Some)
+}
+
+/// Reads a cluster file that is, or is going to be, at `path`.
+///
+/// # Errors
+/// It is not a valid cluster file.
+pub fn parse_cluster_file(path: &Path, bytes: &[u8]) -> Result<ClusterFile, ClusterFileError> {
+    let text = decode_text(bytes).map_err(|InvalidText { offset }| ClusterFileError::NotText {
         path: path.to_owned(),
         offset,
     })?;
@@ -121,10 +129,10 @@ fn read_cluster_file(path: &Path) -> Result<Option<ClusterFile>, ClusterFileErro
         .spec
         .resolve_paths(path.parent().unwrap_or(Path::new("")));
     adopt_image_repository(&mut checked, &text);
-    Ok(Some(ClusterFile {
+    Ok(ClusterFile {
         path: path.to_owned(),
         checked,
-    }))
+    })
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 pub mod ca_location;
 pub(crate) mod cluster;
+pub mod encryption;
 pub mod etcd_access;
 pub(crate) mod etcd_service;
 pub(crate) mod etcd_setup;
@@ -11,5 +12,6 @@ pub mod files_in_use;
 pub mod identity;
 pub(crate) mod installed;
 pub(crate) mod kubelet;
+pub(crate) mod pod_files;
 pub mod program;
 pub(crate) mod stored_members;

@@ -1,8 +1,11 @@
 //! Workflows for snapshot files: saving, storing, inspecting, scheduling and testing them.
 
+pub mod continuous;
 pub mod drill;
 mod encryption_keys;
+pub mod files;
 pub mod inspect;
+pub mod key;
 pub mod restore;
 pub mod save;
 pub mod schedule;

@@ -14,6 +14,7 @@ use etcdha_formats::snapshot::packing::{
     Identities, IdentityError, LONGEST_MAGIC, Layer, UnpackError, UnsupportedFormat, recognise,
     unpack,
 };
+use etcdha_formats::snapshot::segments::Moment;
 use etcdha_formats::snapshot::{SnapshotRecord, record_path};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::{scratch, space};
@@ -49,6 +50,11 @@ pub struct Source {
     pub file: Arc<File>,
     /// Its layers of encryption and compression, outermost first; empty if it is stored plain.
     pub layers: Vec<Layer>,
+    /// The record of the stored snapshot, if it has a valid one.
+    pub record: Option<Box<SnapshotRecord>>,
+    /// The moment that was chosen from a continuous backup. `file` then has that moment, and the
+    /// other fields describe the snapshot that it was built from.
+    pub moment: Option<Moment>,
 }
 
 /// Why a snapshot can't be opened.
@@ -105,6 +111,12 @@ pub enum SourceError {
         /// The recorded size of the plain file, in bytes.
         expected: u64,
     },
+    /// The archive of files beside the snapshot is gone or can't be read.
+    #[error("{location} can't be used: {why}")]
+    DamagedFiles {
+        location: SnapshotLocation,
+        why: String,
+    },
     /// The scratch directory has too little free space.
     #[error("{directory} has no space for {location}", directory = directory.display())]
     NoSpace {
@@ -124,7 +136,9 @@ impl SourceError {
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Decode { source, .. } => source.is_damage(),
-            Self::MoreThanRecorded { .. } | Self::NotRecorded { .. } => true,
+            Self::MoreThanRecorded { .. }
+            | Self::NotRecorded { .. }
+            | Self::DamagedFiles { .. } => true,
             _ => false,
         }
     }
@@ -156,6 +170,8 @@ pub async fn open(
         location: request.location.clone(),
         file: Arc::new(file),
         layers: Vec::new(),
+        record: record.clone().map(Box::new),
+        moment: None,
     };
     let header = read_header(&stored, &request.location)?;
     if recognise(&header).is_none() {
@@ -199,6 +215,7 @@ pub async fn open(
             location: request.location.clone(),
             source,
             recipients: record
+                .clone()
                 .and_then(|record| record.stored)
                 .map(|stored| stored.recipients)
                 .unwrap_or_default(),
@@ -210,7 +227,16 @@ pub async fn open(
     })
 }
 
-fn scratch_dir(request: &SourceRequest) -> Result<PathBuf, FileError> {
+/// Fails unless a scratch directory has space for so many bytes of a snapshot.
+pub(super) fn ensure_space(
+    location: &SnapshotLocation,
+    directory: &Path,
+    needed: u64,
+) -> Result<(), SourceError> {
+    SpaceLimit::of(directory, Some(needed))?.ensure_fits(location, directory)
+}
+
+pub(super) fn scratch_dir(request: &SourceRequest) -> Result<PathBuf, FileError> {
     let beside = request.location.path().unwrap_or(Path::new("."));
     scratch::directory(request.scratch.as_deref(), beside)
 }
@@ -229,7 +255,7 @@ async fn download(
     let size = client.size_of(&object.key).await?;
     let size = size.ok_or_else(|| SourceError::Missing(object.clone()))?;
     let directory = scratch_dir(request)?;
-    SpaceLimit::of(&directory, Some(size))?.ensure_fits(&request.location, &directory)?;
+    ensure_space(&request.location, &directory, size)?;
     let mut file = scratch::unnamed(&directory)?;
     let mut keep_going = true;
     let into = io::BufWriter::with_capacity(BUFFER_SIZE, &file);
@@ -280,7 +306,7 @@ fn read_header(file: &File, location: &SnapshotLocation) -> Result<Vec<u8>, File
 }
 
 /// Reads a file of secret keys, which nobody else may read.
-fn identities(path: &Path) -> Result<Identities, SourceError> {
+pub(super) fn identities(path: &Path) -> Result<Identities, SourceError> {
     let text = operator_file::read_secret(path)?;
     Identities::parse(&text).map_err(|source| SourceError::Identity {
         path: path.to_owned(),

@@ -36,8 +36,9 @@ fn schema() -> Value {
         NodeCheck NodeCleaning Packages Plan
         ResetResult SnapshotClusterRestore SnapshotDrill SnapshotDrillPlan
         SnapshotHashKv SnapshotInspection SnapshotList SnapshotPruning
-        SnapshotRestore SnapshotSavePlan SnapshotSaved SnapshotStatus
+        SnapshotRestore SnapshotSavePlan SnapshotSaved SnapshotStatus BackupKey
         SnapshotVerification SystemdUnit TopologyMoveResult UndoPlan
+        SnapshotExtraction RebuildResult
         Version History Lint
     ];
     kinds.push(("Plan", generator.subschema_for::<v1::PhasedPlan>()));

@@ -1,5 +1,7 @@
 //! `etcdha restore`.
 
+use std::ops::ControlFlow;
+
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{ClusterSpec, NodeName, RefusalId};
 use etcdha_plan::{Action, Context};
@@ -13,6 +15,7 @@ use etcdha_workflow::{Cluster, Refusal};
 
 use super::super::source;
 use super::cluster_report::ClusterRestoreReport;
+use super::rebuild::{self, RebuildArgs};
 use super::request::{absolute, absolute_location};
 use super::{CommonArgs, read_with_progress, refused};
 use crate::cli::args::{ChangeArgs, EtcdArgs};
@@ -24,13 +27,36 @@ use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
-pub(super) fn run(args: &CommonArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster_source::load_optional(session)?.ok_or_else(cluster_source::no_file)?;
-    let mut request = request(args, spec)?;
-    let source = match source::open(&args.source, output) {
+/// Restores the cluster, or rebuilds it if all its hosts are bare. The former spelling of the command
+/// has no `rebuilding` flags, and never rebuilds.
+pub(super) fn run(
+    args: &CommonArgs,
+    rebuilding: Option<&RebuildArgs>,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let own = cluster_source::read(session)?;
+    if let Some(own) = &own {
+        ensure_members_remain(&own.checked.spec, &args.without)?;
+    } else if rebuilding.is_none() || !args.source.has_identity() {
+        let fix = "or take the one in an encrypted backup: --identity FILE";
+        return Err(cluster_source::no_file().fix(fix));
+    }
+    let source = match source::open_latest(&args.source, output) {
         Ok(source) => source,
         Err(open_error) => return open_error.end(output),
     };
+    let spec = match (rebuilding, own) {
+        (Some(rebuilding), own) => {
+            match rebuild::run(args, rebuilding, own, &source, session, output)? {
+                ControlFlow::Break(code) => return Ok(code),
+                ControlFlow::Continue(spec) => spec,
+            }
+        }
+        (None, Some(own)) => cluster_source::connect(own.checked.spec, session),
+        (None, None) => return Err(cluster_source::no_file()),
+    };
+    let mut request = request(args, spec)?;
     request.snapshot = absolute_location(&source.location)?;
     request.opened = Some(source.file);
     let may_raise_bump = args.bump_revision.is_none();
@@ -143,9 +169,10 @@ impl ClusterRestore {
 /// Suggests `--without` for a missing root: a permanently lost host can't be mounted.
 fn suggest_without(mut refusal: Refusal) -> Refusal {
     if refusal.id == RefusalId::HostRootMissing {
-        refusal
-            .fix
-            .push_str("; if the host is lost for good: --without NAME");
+        refusal.fix.push_str(
+            "; if the host is lost for good: --without NAME; if all masters are, name their \
+                 successors: --member NAME=ADDRESS",
+        );
     }
     refusal
 }

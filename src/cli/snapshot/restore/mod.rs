@@ -2,6 +2,7 @@
 
 mod cluster;
 mod cluster_report;
+mod rebuild;
 mod report;
 mod request;
 
@@ -202,27 +203,33 @@ fn hide_flags_for_clusters(flag: Arg) -> Arg {
     }
 }
 
-/// Restore every member of the cluster from a snapshot
+/// Restore the cluster from a backup, even if all masters are lost
 ///
 /// Writes the new data beside the old on every host, stops the apiservers and etcd, and swaps the
 /// data. Then it starts etcd, compares each member with the snapshot, and starts the apiservers one
 /// at a time. Until all members have been compared, any failure puts everything back. The old data
 /// is kept. If the command is interrupted, run it again.
 ///
-/// Everything that was written after the snapshot is lost. If a member's disk is left, `etcdha
+/// If all masters are bare hosts, it rebuilds them from the files that were saved with the snapshot,
+/// and the workers keep their pods. It then also brings back the cluster file, if you have none.
+///
+/// Everything that was written after the backup is lost. If a member's disk is left, `etcdha
 /// recover` may lose nothing.
 ///
 /// Examples:
 ///   $ etcdha restore /var/backups/etcd/
 ///   $ etcdha restore etcd.db --without m3
+///   $ etcdha restore s3://etcd-backups/prod/ --identity backup.key --member m4=10.0.0.14
 ///
 /// Exit codes: 0 restored, now or before; 1 failed and rolled back; 3 refused; 4 failed after
-/// the point of no return, run it again; 5 the snapshot is damaged
+/// the point of no return, run it again; 5 the backup is damaged, or a problem remains
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(in crate::cli) struct RestoreClusterArgs {
     #[command(flatten)]
     common: CommonArgs,
+    #[command(flatten)]
+    rebuild: rebuild::RebuildArgs,
 }
 
 pub(in crate::cli) fn restore_cluster(
@@ -230,12 +237,12 @@ pub(in crate::cli) fn restore_cluster(
     session: &Session,
     output: &Output,
 ) -> Outcome {
-    cluster::run(&args.common, session, output)
+    cluster::run(&args.common, Some(&args.rebuild), session, output)
 }
 
 pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
     if args.cluster {
-        return cluster::run(&args.common, session, output);
+        return cluster::run(&args.common, None, session, output);
     }
     let mut request = args.request(session, output)?;
     let source = match source::open(&args.common.source, output) {

@@ -4,9 +4,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use age::secrecy::ExposeSecret;
 use age::x25519;
 use aws_lc_rs::agreement::{self, PrivateKey, UnparsedPublicKey, X25519};
 use bech32::{Bech32, Hrp};
+use zeroize::Zeroizing;
 
 /// The Bech32 prefix of a recipient, before the `1`.
 const RECIPIENT: &str = "age";
@@ -125,6 +127,16 @@ impl Identities {
             found if found.is_empty() => Err(IdentityError::Empty),
             found => Ok(Self(found)),
         }
+    }
+
+    /// Generates an identity, and returns the text of its file in the format of age-keygen.
+    pub fn generate() -> Zeroizing<String> {
+        let key = x25519::Identity::generate();
+        let (public, secret) = (key.to_public(), key.to_string());
+        Zeroizing::new(format!(
+            "# public key: {public}\n{}\n",
+            secret.expose_secret()
+        ))
     }
 
     /// Returns the corresponding public keys.

@@ -36,6 +36,9 @@ pub struct HostChange<'a> {
     pub direct_hosts: &'a [Host],
     /// True if the new master gets an etcd member of its own.
     pub is_stacked: bool,
+    /// True if the new master takes the old one's place, so that it is expected to get the servers
+    /// that ran on the old host itself.
+    pub is_successor: bool,
 }
 
 /// A flag that can't be given to the new master.
@@ -188,7 +191,7 @@ fn adapted_flag(name: &str, value: &str, change: &HostChange<'_>) -> Result<Stri
         "external-hostname" if value == change.old_name => Some(change.new_name.to_owned()),
         "master" => change.own_url(value),
         "etcd-servers" => None,
-        _ if urls(value).any(is_local) => {
+        _ if !change.is_successor && urls(value).any(is_local) => {
             return Err(NotAdaptable::LocalServer {
                 flag: name.to_owned(),
             });

@@ -52,6 +52,7 @@ fn adapted(pod: &ComponentPod) -> Result<ComponentPod, NotAdaptable> {
         other_addresses: &address("192.168.5.11"),
         direct_hosts: &["api.prod.internal".parse().unwrap()],
         is_stacked: true,
+        is_successor: false,
     };
     pod.adapted(&change, &rendered(pod.component))
 }

@@ -5,7 +5,7 @@
 use etcdha_formats::datadir::BootstrapCluster;
 use etcdha_formats::datadir::wal::empty_segment;
 use etcdha_inventory::Inventory;
-use etcdha_inventory::nodes::{BareHosts, ClusterNodes, NodeFacts};
+use etcdha_inventory::nodes::{BareHosts, ClusterNodes, EtcdHost, NodeFacts};
 use etcdha_manifest::bootstrap::joining_pod;
 use etcdha_manifest::{ClusterState, render};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, Topology};
@@ -37,17 +37,29 @@ pub fn check(inventory: &Inventory, nodes: &[NodeFacts], allow_two: bool) -> Res
         let found = format!("has files in {}", spec.data_dir(name).display());
         return Err(has_cluster(name, &found));
     }
+    check_etcd(spec, &hosts.external, allow_two)
+}
+
+/// Checks that etcd can be started as it is declared.
+///
+/// # Errors
+/// It would have two voters, or one of its own hosts is not fit.
+pub fn check_etcd(
+    spec: &ClusterSpec,
+    external: &[EtcdHost],
+    allow_two: bool,
+) -> Result<(), Refusal> {
     if spec.etcd_members().count() == 2 && !allow_two {
         let what = "etcd would have two voting members: both must be up for any write";
         let fix = "declare one or three, or --allow-two";
         return Err(Refusal::new(RefusalId::TwoVoters, what, fix));
     }
-    external_etcd::check(spec, &hosts.external)
+    external_etcd::check(spec, external)
 }
 
 pub fn has_cluster(name: &NodeName, found: &str) -> Refusal {
     let what = format!("no master has {ADMIN_CONF}, but {name} {found}");
-    let fix = "to keep that cluster, correct the cluster file or restore its masters; to start a new \
+    let fix = "to keep that cluster, correct the cluster file or run etcdha restore; to start a new \
                one, run etcdha reset, and move any other files out of etcd's data directory";
     Refusal::new(RefusalId::ClusterExists, what, fix)
 }
@@ -71,7 +83,7 @@ pub fn first_member(
     Ok(cluster.members().first().map(|member| FirstMember {
         manifest,
         data_dir: spec.data_dir(&first.name).to_owned(),
-        segment: empty_segment(&cluster, member),
+        segment: Some(empty_segment(&cluster, member)),
     }))
 }
 

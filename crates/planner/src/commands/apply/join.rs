@@ -64,7 +64,11 @@ pub fn preflight(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<
                 node,
                 &[&EXTERNAL_ETCD_CHECKS[..], &PREPARED_CHECKS, &[&data_dir]].concat(),
             ),
-            files: Transient::new(InitFiles { config, etcd: None }),
+            files: Transient::new(InitFiles {
+                config,
+                etcd: None,
+                patches: Vec::new(),
+            }),
         };
         let pulls = newcomer.images.into_iter();
         let pulls = pulls.map(|image| Action::PullImage(PullImage { image }));
@@ -203,6 +207,8 @@ pub fn control_planes(request: &Planning<NodesRequest>, facts: &ClusterNodes) ->
             api: facts.api.clone(),
             node: node.node_name().to_owned(),
             labels: facts.newcomers.of(node).labels,
+            annotations: std::collections::BTreeMap::new(),
+            taints: Vec::new(),
         };
         steps.push(Step::new(&node.member.name, Action::MarkMaster(mark)));
     }

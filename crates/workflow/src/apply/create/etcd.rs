@@ -4,7 +4,7 @@ use etcdha_clients::etcd::connect_all;
 use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_inventory::issuance::CaState;
-use etcdha_inventory::nodes::EtcdHost;
+use etcdha_inventory::nodes::{ClusterNodes, EtcdHost};
 use etcdha_model::{MemberSpec, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
 use etcdha_plan::Plan;
@@ -21,7 +21,7 @@ use crate::certs::on_host::ExpiryThreshold;
 use crate::{Cluster, ObserveError};
 
 /// Reads the hosts of an external etcd.
-pub(super) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
+pub(in crate::apply) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
     let service = &spec.etcd.service;
     let is_external = spec.topology == Topology::External;
     let hosts = parallel_map(spec.etcd_members().filter(|_| is_external), |member| {
@@ -40,17 +40,22 @@ pub(super) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
 }
 
 /// Plans `certs gen` for the first master and the external members.
-pub(super) fn certificates(
+pub(in crate::apply) fn certificates(
     request: &ApplyRequest,
-    bare: &Bare,
+    masters: Option<&ClusterNodes>,
+    external: &[EtcdHost],
 ) -> Result<(Plan, Option<CertificateAuthority>), ObserveError> {
     let mut spec = request.spec.clone();
-    add_etcd_names(&mut spec, &bare.facts);
-    let own = own_hosts(&spec, &bare.external)?
+    if let Some(facts) = masters {
+        add_etcd_names(&mut spec, facts);
+    }
+    let own = own_hosts(&spec, external)?
         .iter()
         .map(|host| host.member.name.clone());
     let certs = CertsRequest {
-        nodes: own.chain([bare.facts.source.clone()]).collect(),
+        nodes: own
+            .chain(masters.map(|facts| facts.source.clone()))
+            .collect(),
         destination: CertsDestination::Hosts,
         kinds: Vec::new(),
         existing: Existing::ReplaceInvalid,
@@ -67,8 +72,7 @@ pub(super) fn certificates(
     })?;
     // A CA that the file names is never made, except where `apply` itself has said it would be.
     let is_default = |first: &&MemberSpec| spec.pki.ca == Some(declare::ca_of(&spec, first));
-    let is_first =
-        !found.observed.has_ca_certificate && bare.external.iter().all(|it| !it.has_data);
+    let is_first = !found.observed.has_ca_certificate && external.iter().all(|it| !it.has_data);
     if let Some(holder) = spec
         .etcd_members()
         .next()

@@ -3,8 +3,8 @@
 //!
 //! Masters that were all reinstalled need a restore, not a new cluster beside their workers.
 
-mod etcd;
-mod observe;
+pub(super) mod etcd;
+pub(super) mod observe;
 
 use etcdha_inventory::nodes::Missing;
 use etcdha_plan::{
@@ -173,7 +173,7 @@ impl Phase {
             Self::Declare => ("complete the cluster file", stage::declare(request)),
             Self::EtcdCertificates => {
                 let plan;
-                (plan, authority) = etcd::certificates(request, bare)?;
+                (plan, authority) = etcd::certificates(request, Some(facts), &bare.external)?;
                 ("issue etcd's certificates", plan)
             }
             Self::Etcd(part) => {
@@ -211,6 +211,7 @@ fn init(bare: &Bare, part: InitPart) -> Step {
     let files = InitFiles {
         config: bare.config.text(),
         etcd: bare.first_member.clone(),
+        patches: Vec::new(),
     };
     let init = KubeadmInit {
         part,
@@ -221,7 +222,7 @@ fn init(bare: &Bare, part: InitPart) -> Step {
 }
 
 /// The main steps by which the other nodes join.
-fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
+pub(super) fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
     let mut facts = bare.facts.clone();
     facts.nodes.retain(|node| node.member.name != facts.source);
     for node in facts.nodes.iter().filter(|it| it.is_new_master()) {

@@ -6,11 +6,12 @@ use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::Fact;
 use etcdha_inventory::nodes::{
-    BareHosts, ClusterNodes, EtcdHost, KubeProxyFacts, KubeadmFacts, NODE_CA, Newcomers, is_node,
+    BareHosts, ClusterNodes, EtcdHost, KubeProxyFacts, KubeadmFacts, NODE_CA, Newcomers, NodeFacts,
+    is_node,
 };
 use etcdha_manifest::kubeadm::component::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
-use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
-use etcdha_model::{KubernetesVersion, MemberSpec, RefusalId, Topology};
+use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi, UserConfig};
+use etcdha_model::{ClusterSpec, KubernetesVersion, MemberSpec, RefusalId, Topology};
 use etcdha_plan::{FirstMember, KubeadmInit, Plan};
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
@@ -26,17 +27,17 @@ use crate::kubeadm::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config}
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Hosts without a cluster.
-pub(super) struct Bare {
+pub(in crate::apply) struct Bare {
     /// The facts, as if the first master served already but had not joined.
-    pub(super) facts: ClusterNodes,
-    pub(super) config: InitConfig,
+    pub(in crate::apply) facts: ClusterNodes,
+    pub(in crate::apply) config: InitConfig,
     /// Only a stacked etcd has one.
-    pub(super) first_member: Option<FirstMember>,
+    pub(in crate::apply) first_member: Option<FirstMember>,
     /// The hosts of an external etcd.
-    pub(super) external: Vec<EtcdHost>,
+    pub(in crate::apply) external: Vec<EtcdHost>,
     /// True if an earlier `kubeadm init` has not ended.
-    pub(super) is_resumed: bool,
-    pub(super) notes: Vec<String>,
+    pub(in crate::apply) is_resumed: bool,
+    pub(in crate::apply) notes: Vec<String>,
 }
 
 /// True if no master has finished `kubeadm init` or joined. With a master out of reach, that is not
@@ -79,19 +80,7 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     let node = spec.node(first);
     let is_resumed = stat::exists(node.path(KubeadmInit::UNFINISHED))?;
     let ca = node.read(Path::new(NODE_CA))?.unwrap_or_default();
-    let members = spec.members.iter().filter(|it| is_node(it));
-    let nodes = parallel_map(members, |it| {
-        observe_node(&spec.node(it), it, &[], Some(&ca))
-    });
-    let mut nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
-    for node in nodes
-        .iter_mut()
-        .filter(|node| is_resumed && node.member == *first)
-    {
-        node.kubeconfigs.clear();
-        node.manifests = [false; 3];
-        node.has_etcd = false;
-    }
+    let nodes = observe_nodes(spec, spec.members.iter(), &ca, is_resumed.then_some(first))?;
     let hosts = observe_hosts(request, is_resumed.then_some(first))?;
     let external = hosts.external.clone();
     let mut inventory = request.empty_inventory();
@@ -101,8 +90,59 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     let installed = founder
         .map(|node| check_hosts::versions(request, node))
         .transpose()?;
-    let (config, api, notes) = configuration(request, first, installed.unwrap_or_default())?;
-    let facts = ClusterNodes {
+    let (config, api, notes) = configuration(
+        spec.spec.clone(),
+        &request.inputs.kubeadm,
+        first,
+        installed.unwrap_or_default(),
+    )?;
+    let facts = expected_facts(spec, first, nodes, &config, api)?;
+    planner::preflight::check_nodes(&facts)?;
+    ensure_named_files(spec, first, &config)?;
+    ensure_flex_volume_dir(spec, first, &config)?;
+    Ok(Bare {
+        facts,
+        config,
+        first_member: planner::create::first_member(spec, first)?,
+        external,
+        is_resumed,
+        notes,
+    })
+}
+
+/// Observes those of `members` that are nodes. A master whose `kubeadm init` is `resumed` counts as
+/// bare.
+pub(in crate::apply) fn observe_nodes<'m>(
+    spec: &Cluster,
+    members: impl Iterator<Item = &'m MemberSpec>,
+    ca: &[u8],
+    resumed: Option<&MemberSpec>,
+) -> Result<Vec<NodeFacts>, ObserveError> {
+    let members = members.filter(|it| is_node(it));
+    let nodes = parallel_map(members, |it| {
+        observe_node(&spec.node(it), it, &[], Some(ca))
+    });
+    let mut nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
+    for node in nodes
+        .iter_mut()
+        .filter(|node| Some(&node.member) == resumed)
+    {
+        node.kubeconfigs.clear();
+        node.manifests = [false; 3];
+        node.has_etcd = false;
+    }
+    Ok(nodes)
+}
+
+/// Returns the facts as if `first` served already, but had not joined.
+pub(in crate::apply) fn expected_facts(
+    spec: &Cluster,
+    first: &MemberSpec,
+    nodes: Vec<NodeFacts>,
+    config: &InitConfig,
+    api: KubeadmApi,
+) -> Result<ClusterNodes, ObserveError> {
+    Ok(ClusterNodes {
         source: first.name.clone(),
         api: api_of(spec, first, &first.name),
         kubeadm: KubeadmFacts {
@@ -122,17 +162,6 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
         nodes,
         etcd_hosts: etcd_hosts(spec, &preflight::reachable(spec))?,
         absent: Vec::new(),
-    };
-    planner::preflight::check_nodes(&facts)?;
-    ensure_named_files(spec, first, &config)?;
-    ensure_flex_volume_dir(spec, first, &config)?;
-    Ok(Bare {
-        facts,
-        config,
-        first_member: planner::create::first_member(spec, first)?,
-        external,
-        is_resumed,
-        notes,
     })
 }
 
@@ -164,12 +193,12 @@ fn observe_hosts(
 }
 
 /// Without a declared release, kubeadm would ask the internet for the latest.
-fn configuration(
-    request: &ApplyRequest,
+pub(in crate::apply) fn configuration(
+    mut spec: ClusterSpec,
+    user: &UserConfig,
     first: &MemberSpec,
     installed: [Option<KubernetesVersion>; 2],
 ) -> Result<(InitConfig, KubeadmApi, Vec<String>), ObserveError> {
-    let (mut spec, user) = (request.spec.spec.clone(), &request.inputs.kubeadm);
     let [kubeadm, _] = installed.clone();
     let declared = spec.kubernetes.version.take().or_else(|| user.version());
     spec.kubernetes.version = declared.or(kubeadm);

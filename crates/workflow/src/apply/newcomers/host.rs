@@ -65,7 +65,8 @@ pub(super) fn observe<'a>(
     Ok(host)
 }
 
-fn render(
+/// Returns the pods that kubeadm on `renderer` would write for a new master.
+pub(in crate::apply) fn render(
     request: &ApplyRequest,
     cluster: &ClusterNodes,
     facts: &NodeFacts,

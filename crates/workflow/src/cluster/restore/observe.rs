@@ -24,13 +24,14 @@ use etcdha_planner::member_files::MANIFEST_MODE;
 use futures_util::future::join_all;
 
 use super::access::user_of;
-use super::encryption::{self, FoundEncryption};
+use super::encryption;
 use super::observed::{
     InspectedSnapshot, MemberSupervisor, Observed, ObservedApiserver, ObservedData, ObservedMember,
 };
 use super::{ClusterRestoreRequest, bootstrap_guard, running, undeclared, urls};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{control_plane, find_manifest, find_manifest_in};
+use crate::hosts::encryption::{FoundEncryption, find as find_encryption};
 use crate::hosts::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
 use crate::hosts::etcd_setup::unit as etcd_unit;
 use crate::hosts::files::operator_node;
@@ -325,7 +326,7 @@ async fn apiserver(
     let FoundManifest::One(manifest) = &seen.manifest else {
         return Ok(seen);
     };
-    seen.encryption = encryption::find(&node, &manifest.text)?;
+    seen.encryption = find_encryption(&node, &manifest.text)?;
     let mut nodes = identity::reachable(spec, control_plane(spec));
     nodes.push(operator_node());
     let candidates = credential_candidates(

@@ -11,8 +11,8 @@ use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revisi
 use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 
 use super::ClusterRestoreRequest;
-use super::encryption::FoundEncryption;
 use super::undeclared::UndeclaredMember;
+use crate::hosts::encryption::FoundEncryption;
 use crate::hosts::etcd_setup::pod::FoundEtcd;
 use crate::hosts::etcd_setup::unit::EtcdUnit;
 use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};

@@ -126,7 +126,7 @@ fn apiserver(spec: &MemberSpec) -> ObservedApiserver {
             settings,
         })),
         is_set_aside: false,
-        encryption: encryption::FoundEncryption::None,
+        encryption: crate::hosts::encryption::FoundEncryption::None,
         target: Some(target),
         ready: Err("refused".into()),
     }

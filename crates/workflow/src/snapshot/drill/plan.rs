@@ -324,6 +324,8 @@ mod tests {
             // The planner never reads the file.
             file: Arc::new(File::open("/dev/null").unwrap()),
             layers: Vec::new(),
+            record: None,
+            moment: None,
         };
         plan(&request, stored(), source, program, observed).map_err(|refusal| refusal.id.as_str())
     }

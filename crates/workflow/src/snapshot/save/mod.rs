@@ -10,6 +10,7 @@ mod compare;
 mod fetch;
 mod name;
 mod observe;
+mod reserve;
 mod run;
 mod store;
 mod target;
@@ -19,3 +20,7 @@ pub use choose::Candidate;
 pub use fetch::Transfer;
 pub use observe::{ObserveError, SaveRequest, observe};
 pub use target::{SavePlan, plan};
+
+pub(super) use reserve::Reserve;
+pub(super) use run::run_blocking;
+pub(super) use store::error_chain;

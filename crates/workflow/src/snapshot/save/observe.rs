@@ -13,6 +13,8 @@ use etcdha_model::{ClientUrl, MemberId, ObjectLocation, SnapshotLocation};
 use jiff::Timestamp;
 
 use super::name::{file_name, free_path};
+use super::reserve::Reserve;
+use crate::snapshot::files::FileSources;
 
 /// The parameters of `snapshot save`.
 #[derive(Clone, Debug)]
@@ -23,8 +25,13 @@ pub struct SaveRequest {
     pub copies: Vec<SnapshotLocation>,
     /// Compression and encryption.
     pub encoding: PackOptions,
+    /// Where the files for a rebuild are found. They are saved only if there are recipients.
+    pub files: FileSources,
     /// A scratch directory for the snapshot before it is stored; by default one is chosen.
     pub scratch: Option<PathBuf>,
+    /// True to leave this host's member all the space that it may need. A job does that, but a
+    /// person who needs a snapshot in an emergency does not.
+    pub spares_etcd: bool,
     /// Access to the S3-compatible store, if a destination is in one.
     pub store: Option<S3Access>,
     /// The only member to use; by default one is chosen.
@@ -42,7 +49,9 @@ impl SaveRequest {
             location: path.into(),
             copies: Vec::new(),
             encoding: PackOptions::default(),
+            files: FileSources::default(),
             scratch: None,
+            spares_etcd: false,
             store: None,
             endpoint: None,
             cluster_name: Some(cluster_name.to_owned()),
@@ -66,6 +75,10 @@ pub struct Observed {
     pub spool_dir: PathBuf,
     /// Bytes that are free on its file system.
     pub free_bytes: u64,
+    /// Those of them that must stay free.
+    pub reserved_bytes: u64,
+    /// What must stay free in any directory.
+    pub reserve: Reserve,
 }
 
 /// A destination.
@@ -124,7 +137,14 @@ pub async fn observe(
         Some(endpoint) => vec![endpoint.clone()],
         None => view.live_endpoints(),
     };
+    let reserve = if request.spares_etcd {
+        Reserve::for_etcd(&view.members)
+    } else {
+        Reserve::default()
+    };
     Ok(Observed {
+        reserved_bytes: reserve.in_directory(nearest_existing(&spool_dir)),
+        reserve,
         v2_contents: etcd::v2_contents(&members, access).await,
         view,
         pinned,
@@ -223,7 +243,9 @@ mod tests {
             location: SnapshotLocation::Path(dir.path().into()),
             copies: vec![],
             encoding: PackOptions::default(),
+            files: FileSources::default(),
             scratch: None,
+            spares_etcd: false,
             store: None,
             endpoint: None,
             cluster_name: None,

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::{S3Access, S3Error};
 use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::saved_files::RecordedFiles;
 use etcdha_formats::snapshot::verify::{KnownImage, Severity, Verification, VerifyOptions, verify};
 use etcdha_formats::snapshot::{
     HashKv, Received, RecordedCluster, RecordedFile, RecordedHash, RecordedMember, SnapshotError,
@@ -17,7 +18,7 @@ use etcdha_formats::snapshot::{
 use etcdha_host::files::FileError;
 use etcdha_host::staged::Spool;
 use etcdha_model::SnapshotLocation;
-use etcdha_model::hex;
+use etcdha_model::{Sha256, hex};
 use jiff::Timestamp;
 
 use super::choose::Candidate;
@@ -25,6 +26,7 @@ use super::compare::{self, Comparison};
 use super::fetch::{FetchError, Transfer, fetch};
 use super::store::{self, EncodedFile};
 use super::target::SavePlan;
+use crate::snapshot::files::collect;
 
 /// A lower bound on the bytes that a busy member hashes per second: ten million small keys in 2.4
 /// GB took 25 s.
@@ -129,6 +131,8 @@ struct VerifiedSnapshot {
     version: StorageVersion,
     hash: HashKv,
     comparison: Comparison,
+    /// The encryption keys that its values name.
+    encryption_keys: Vec<String>,
 }
 
 enum AttemptError {
@@ -144,7 +148,7 @@ async fn attempt(
 ) -> Result<VerifiedSnapshot, AttemptError> {
     let progress = |transfer| events.transferred(transfer);
     let since = Instant::now();
-    let fetched = fetch(candidate, access, &plan.spool, &progress).await;
+    let fetched = fetch(candidate, access, &plan.spool, &plan.reserve, &progress).await;
     let transfer = since.elapsed();
     let (spool, received) = fetched.map_err(|error| match error {
         FetchError::File(error) => AttemptError::File(error),
@@ -157,7 +161,7 @@ async fn attempt(
     let revision = last_revision(&handle);
     let requests = async {
         match revision {
-            Some(revision) => compare::request_hashes(&plan.view, access, revision).await,
+            Some(revision) => compare::request_hashes(&plan.view, access, revision, false).await,
             None => Vec::new(),
         }
     };
@@ -170,11 +174,13 @@ async fn attempt(
     else {
         return Err(AttemptError::Member(damage_message(&verification)));
     };
+    let encryption_keys = contents.map(|it| it.encryption_keys.clone());
     events.comparing();
-    let responses = if revision == Some(hash.revision) {
+    let is_compacted = hash.compact_revision == hash.revision;
+    let responses = if revision == Some(hash.revision) && !is_compacted {
         responses
     } else {
-        compare::request_hashes(&plan.view, access, hash.revision).await
+        compare::request_hashes(&plan.view, access, hash.revision, is_compacted).await
     };
     let sender = candidate.name.clone();
     let comparison = run_blocking(move || {
@@ -189,6 +195,7 @@ async fn attempt(
         version,
         hash,
         comparison,
+        encryption_keys: encryption_keys.unwrap_or_default(),
     })
 }
 
@@ -273,7 +280,7 @@ fn rehash(file: &File, revision: i64, compacted: i64) -> Result<u32, SnapshotErr
     hash_kv_compacted_at(&image, revision, compacted).map(|hash| hash.hash)
 }
 
-pub(super) async fn run_blocking<T: Send + 'static>(
+pub(in crate::snapshot) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
     match tokio::task::spawn_blocking(work).await {
@@ -293,6 +300,8 @@ async fn store_everywhere(
     events: &dyn SaveEvents,
 ) -> Result<Saved, SaveError> {
     let mut record = record(plan, candidate, &snapshot, now);
+    let (files, recorded) = archive(plan, &snapshot.encryption_keys).await?.unzip();
+    record.files = recorded;
     let EncodedFile {
         spool,
         bytes,
@@ -308,6 +317,8 @@ async fn store_everywhere(
     let writer = store::SnapshotWriter {
         access,
         record: &record,
+        reserve: &plan.reserve,
+        files: files.as_deref(),
         sha256,
         events,
     };
@@ -331,6 +342,37 @@ async fn store_everywhere(
         comparison: snapshot.comparison,
         failed,
     })
+}
+
+/// Collects the files for a rebuild, if there is somebody to encrypt them for. That happens after
+/// the download, so that the encryption configuration is no older than any value.
+async fn archive(
+    plan: &SavePlan,
+    encryption_keys: &[String],
+) -> Result<Option<(Vec<u8>, RecordedFiles)>, FileError> {
+    let (sources, recipients) = (plan.files.clone(), plan.encoding.recipients.clone());
+    if recipients.is_empty() {
+        return Ok(None);
+    }
+    let members: Vec<_> = plan.view.members.iter().map(|it| it.info.clone()).collect();
+    let saved = run_blocking(move || collect(&sources, Some(&members), &recipients)).await;
+    let archive = saved.to_tar().map_err(|source| FileError {
+        action: "archive the files for",
+        path: plan.location.to_string().into(),
+        source,
+    })?;
+    let mut missing = saved.missing(encryption_keys);
+    if saved.cluster_file().is_none() {
+        missing.push("the cluster file".to_owned());
+    }
+    let recorded = RecordedFiles {
+        size_bytes: archive.len() as u64,
+        sha256: hex(&Sha256::digest(&archive)),
+        count: saved.hosts.values().map(|host| host.files.len()).sum(),
+        signers: saved.signers(),
+        missing,
+    };
+    Ok(Some((archive, recorded)))
 }
 
 fn record(
@@ -371,6 +413,7 @@ fn record(
         size_bytes: snapshot.received.image_bytes + snapshot.received.digest.len() as u64,
         sha256: hex(&snapshot.received.digest),
         stored: None,
+        files: None,
         hash_kv: RecordedHash {
             revision: snapshot.hash.revision,
             compact_revision: snapshot.hash.compact_revision,

@@ -15,16 +15,17 @@ use std::time::Duration;
 
 use etcdha_clients::s3::{S3Access, S3Client};
 use etcdha_formats::snapshot::packing::{PackSummary, pack};
+use etcdha_formats::snapshot::saved_files::FILES_SUFFIX;
 use etcdha_formats::snapshot::{Received, SnapshotRecord, record_path};
 use etcdha_host::files::{self, FileError};
-use etcdha_host::space;
 use etcdha_host::staged::{Spool, StagedFile};
-use etcdha_model::{ObjectLocation, SnapshotLocation, bytes};
+use etcdha_model::{ObjectLocation, SnapshotLocation};
 
 use super::fetch::{MODE, SpoolAt, Transfer};
 use super::name::{free_key, free_path};
+use super::reserve::Reserve;
 use super::run::{SaveError, SaveEvents, run_blocking};
-use super::target::{RESERVED_BYTES, SavePlan};
+use super::target::SavePlan;
 
 /// Permission bits of a record: it names members and addresses.
 const RECORD_MODE: u32 = 0o600;
@@ -134,6 +135,9 @@ impl io::Read for PositionalReader<'_> {
 pub(super) struct SnapshotWriter<'a> {
     pub(super) access: Option<&'a S3Access>,
     pub(super) record: &'a SnapshotRecord,
+    pub(super) reserve: &'a Reserve,
+    /// The archive of the files for a rebuild.
+    pub(super) files: Option<&'a [u8]>,
     pub(super) sha256: [u8; 32],
     pub(super) events: &'a dyn SaveEvents,
 }
@@ -173,7 +177,9 @@ impl SnapshotWriter<'_> {
             SnapshotLocation::Object(object) => self.upload(file, object, is_name_generated).await,
             SnapshotLocation::Path(path) => {
                 make_directory_of(path)?;
-                self.ensure_free_space(path)?;
+                let (directory, needed) =
+                    (path.parent().unwrap_or(path), self.record.stored_bytes());
+                self.reserve.ensure_fits(directory, path, needed)?;
                 let mut staged = StagedFile::begin(path, MODE)?;
                 let done = AtomicU64::new(0);
                 let mut from = PositionalReader { file, done: &done };
@@ -189,21 +195,6 @@ impl SnapshotWriter<'_> {
         }
     }
 
-    /// Keeps some space free: a full disk stops every program that writes to it, possibly an etcd.
-    fn ensure_free_space(&self, path: &Path) -> Result<(), FileError> {
-        let directory = path.parent().unwrap_or(path);
-        let (free, needed) = (space::free_bytes(directory)?, self.record.stored_bytes());
-        if needed.saturating_add(RESERVED_BYTES) <= free {
-            return Ok(());
-        }
-        let why = format!("{} free, {} needed", bytes(free), bytes(needed));
-        Err(FileError {
-            action: "write",
-            path: path.to_owned(),
-            source: io::Error::new(io::ErrorKind::StorageFull, why),
-        })
-    }
-
     fn commit(
         &self,
         staged: StagedFile,
@@ -216,6 +207,15 @@ impl SnapshotWriter<'_> {
             path.to_owned()
         };
         staged.with_path(&path).commit_new()?;
+        if let Some(archive) = self.files {
+            let mut name = path.clone().into_os_string();
+            name.push(FILES_SUFFIX);
+            if let Err(error) = files::write_atomic(Path::new(&name), archive, RECORD_MODE) {
+                // Without a record, no pruning would ever remove the snapshot.
+                let _ = files::remove(&path);
+                return Err(error.into());
+            }
+        }
         let record_path = record_path(&path);
         let text = self.text(&record_path)?;
         files::write_atomic(&record_path, &text, RECORD_MODE)?;
@@ -249,8 +249,18 @@ impl SnapshotWriter<'_> {
             .await?;
         let record = SnapshotLocation::Object(object.clone()).with_suffix(".json");
         let text = self.text(Path::new(&record.to_string()))?;
-        let put = client.put(&format!("{}.json", object.key), text).await;
+        let files_key = format!("{}{FILES_SUFFIX}", object.key);
+        let put = async {
+            if let Some(archive) = self.files {
+                client.put(&files_key, archive.to_vec()).await?;
+            }
+            client.put(&format!("{}.json", object.key), text).await
+        };
+        let put = put.await;
         if put.is_err() {
+            if self.files.is_some() {
+                let _ = client.remove(&files_key).await;
+            }
             // Best effort: `snapshot list` shows an object that is left without a record.
             let _ = client.remove(&object.key).await;
         }
@@ -279,7 +289,7 @@ pub(super) fn make_directory_of(path: &Path) -> Result<(), FileError> {
 }
 
 /// An error with its causes, in one line.
-pub(super) fn error_chain(error: &dyn Error) -> String {
+pub(in crate::snapshot) fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -298,8 +308,10 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use etcdha_formats::snapshot::example_record;
+    use etcdha_host::space;
 
     use super::super::choose::Candidate;
+    use super::super::reserve::RESERVED_BYTES;
     use super::*;
     use crate::snapshot::save::run::FailedMember;
 
@@ -323,6 +335,8 @@ mod tests {
         let writer = SnapshotWriter {
             access: None,
             record: &record,
+            reserve: &Reserve::default(),
+            files: None,
             sha256: [0; 32],
             events: &Quiet,
         };

@@ -8,10 +8,9 @@ use etcdha_planner::examine::v2_keys;
 use super::choose::{self, Candidate};
 use super::fetch::SpoolAt;
 use super::observe::{Observed, SaveRequest};
+use super::reserve::{self, Reserve};
 use crate::Refusal;
-
-/// The space that must stay free in addition to the snapshot, in bytes.
-pub(super) const RESERVED_BYTES: u64 = 16 << 20;
+use crate::snapshot::files::FileSources;
 
 /// The plan for saving a snapshot.
 #[derive(Clone, Debug)]
@@ -26,8 +25,12 @@ pub struct SavePlan {
     pub copies: Vec<SnapshotLocation>,
     /// Compression and encryption.
     pub encoding: PackOptions,
+    /// Where the files for a rebuild are found.
+    pub files: FileSources,
     /// Where it is downloaded to.
     pub spool: SpoolAt,
+    /// The space that must stay free.
+    pub reserve: Reserve,
     /// The cluster as it was observed.
     pub view: ClusterView,
     pub cluster_name: Option<String>,
@@ -68,13 +71,17 @@ pub fn plan(request: &SaveRequest, observed: Observed) -> Result<SavePlan, Refus
         None => choose::candidates(&view)?,
     };
     let largest = candidates.iter().map(|candidate| candidate.db_size).max();
-    let needed = needed(largest.unwrap_or(0), &request.encoding).saturating_add(RESERVED_BYTES);
-    if needed > observed.free_bytes {
-        let (needed, free) = (bytes(needed), bytes(observed.free_bytes));
+    let needed = needed(largest.unwrap_or(0), &request.encoding);
+    if needed.saturating_add(observed.reserved_bytes) > observed.free_bytes {
+        let needed = bytes(needed.saturating_add(reserve::RESERVED_BYTES));
+        let (free, reserved) = (
+            bytes(observed.free_bytes),
+            reserve::clause(observed.reserved_bytes),
+        );
         return Err(Refusal::new(
             RefusalId::DiskSpace,
             format!(
-                "{} has {free} free, and the snapshot needs up to {needed}",
+                "{} has {free} free, and the snapshot needs up to {needed}{reserved}",
                 observed.spool_dir.display()
             ),
             match location {
@@ -97,7 +104,9 @@ pub fn plan(request: &SaveRequest, observed: Observed) -> Result<SavePlan, Refus
         is_name_generated,
         copies,
         encoding: request.encoding.clone(),
+        files: request.files.clone(),
         spool,
+        reserve: observed.reserve,
         view,
         cluster_name: request.cluster_name.clone(),
         warnings,

@@ -9,6 +9,8 @@ use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::packing::{
     LONGEST_MAGIC, UnsupportedFormat, holds_database, is_database, is_snapshot_name, recognise,
 };
+use etcdha_formats::snapshot::saved_files::FILES_SUFFIX;
+use etcdha_formats::snapshot::segments::ListedTimeline;
 use etcdha_formats::snapshot::{RecordError, SnapshotRecord, is_in_future, record_path};
 use etcdha_host::files::{self, FileError};
 use etcdha_model::SnapshotLocation;
@@ -24,6 +26,8 @@ pub struct SnapshotListing {
     /// Snapshots that are gone but still have a record, as after a killed prune, each with its
     /// recorded time.
     pub orphans: Vec<(SnapshotLocation, Timestamp)>,
+    /// The segments of a continuous backup. Only [`super::list_with_segments`] lists them.
+    pub timelines: Vec<ListedTimeline>,
     /// Unfinished uploads.
     pub uploads: Vec<StoredUpload>,
     /// The names of files that are not snapshots, each with its format if that is known.
@@ -94,6 +98,16 @@ impl SnapshotListing {
 }
 
 impl StoredSnapshot {
+    /// Takes note of the size of the archive beside it, or that there is none. If that is not what
+    /// was saved, the snapshot itself is still good, but its files count as missing.
+    pub(super) fn note_archive(&mut self, size: Option<u64>) {
+        let files = self.record.as_mut().and_then(|it| it.files.as_mut());
+        if let Some(files) = files.filter(|files| Some(files.size_bytes) != size) {
+            let name = self.location.with_suffix(FILES_SUFFIX).name();
+            files.missing = vec![format!("an intact {name}")];
+        }
+    }
+
     /// Whether it is dated in the future.
     pub fn is_future_dated(&self, now: Timestamp) -> bool {
         is_in_future(self.taken_at, now)
@@ -112,7 +126,7 @@ pub(crate) fn list_directory(
     let mut found = SnapshotListing::default();
     for name in files::list(directory)? {
         let path = directory.join(&name);
-        if name.starts_with('.') || !path.is_file() {
+        if name.starts_with('.') || name.ends_with(FILES_SUFFIX) || !path.is_file() {
             continue;
         }
         if is_snapshot_name(&name)
@@ -162,7 +176,11 @@ pub(super) fn examine_file(path: PathBuf) -> Result<StoredSnapshot, FileError> {
             Ok(()) => state,
         },
     };
-    Ok(stored(path.into(), size, written, record, state))
+    let mut found = stored(path.into(), size, written, record, state);
+    let archive = found.location.with_suffix(FILES_SUFFIX);
+    let archive = archive.path().and_then(|path| fs::metadata(path).ok());
+    found.note_archive(archive.map(|metadata| metadata.len()));
+    Ok(found)
 }
 
 /// The state of a file or object of this size, according to its record.

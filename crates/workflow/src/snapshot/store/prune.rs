@@ -1,13 +1,15 @@
 //! Decides which snapshots to remove. Pure, except for the callback that verifies a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use etcdha_formats::snapshot::segments::{ListedTimeline, Moment, SegmentName, periods, retain};
 use etcdha_formats::snapshot::{Reason, Retention};
 use etcdha_model::{RefusalId, SnapshotLocation, counted};
-use etcdha_plan::{Action, Plan, RemoveSnapshot, RemoveUpload, Step, Target};
+use etcdha_plan::{Action, Plan, RemoveSegments, RemoveSnapshot, RemoveUpload, Step, Target};
 use jiff::{SignedDuration, Timestamp};
 
 use super::list::{SnapshotListing, State, StoredSnapshot};
+use super::segments::bases;
 use crate::Refusal;
 
 /// The parameters of `snapshot prune`.
@@ -61,7 +63,8 @@ pub async fn plan(
             "say how many to keep: --keep-last 7 --keep-daily 14 --keep-weekly 8",
         ));
     }
-    let decisions = apply_retention(request, found.snapshots, is_good).await;
+    let mut decisions = apply_retention(request, found.snapshots, is_good).await;
+    let segments = prune_segments(request, &mut decisions, &found.timelines);
     let to_remove: Vec<_> = decisions
         .iter()
         .filter(|one| one.is_ours && one.reasons.is_empty())
@@ -89,6 +92,7 @@ pub async fn plan(
         })
     });
     let steps = removals
+        .chain(segments)
         .chain(sweeps)
         .map(|action| Step::new(Target::Operator, action));
     let plan = Plan {
@@ -142,9 +146,63 @@ async fn apply_retention(
         // If nothing is removed, nothing needs to be verified.
         if indices.iter().any(is_removed) {
             keep_newest_valid(&mut decisions, &indices, &mut is_good).await;
+            // A schedule whose files have become incomplete must not prune the last full backup.
+            let is_complete = |index: &usize| {
+                let record = decisions[*index].stored.record.as_ref();
+                let files = record.and_then(|record| record.files.as_ref());
+                files.is_some_and(|files| files.missing.is_empty())
+            };
+            if !indices.last().is_some_and(is_complete) {
+                let complete: Vec<_> = indices.iter().copied().filter(is_complete).collect();
+                keep_newest_valid(&mut decisions, &complete, &mut is_good).await;
+            }
         }
     }
     decisions
+}
+
+/// Keeps the snapshots that the remaining periods begin with, and removes the segments before them.
+fn prune_segments(
+    request: &PruneRequest,
+    decisions: &mut [PruneDecision],
+    timelines: &[ListedTimeline],
+) -> Vec<Action> {
+    let bases = bases(decisions.iter().map(|one| &one.stored), request.now);
+    let periods = periods(bases, timelines);
+    let retained = retain(&periods, |cluster| horizon(decisions, cluster, request.now));
+    for index in retained.bases {
+        if decisions[index].reasons.is_empty() {
+            decisions[index].reasons.push(Reason::Continued);
+        }
+    }
+    let removals = retained.obsolete.into_iter().map(|(name, up_to)| {
+        let timeline = timelines.iter().filter(|timeline| timeline.name == *name);
+        let names = timeline.flat_map(|it| &it.segments).map(|it| it.name);
+        let names: Vec<_> = names.filter(|name| name.last <= up_to).collect();
+        let hours: BTreeSet<_> = names.iter().map(SegmentName::hour).collect();
+        Action::RemoveSegments(RemoveSegments {
+            path: request.directory.join(&name.path()),
+            hours: hours.into_iter().collect(),
+            up_to,
+            count: names.len(),
+        })
+    });
+    removals.collect()
+}
+
+/// Returns from when on every moment of a cluster is kept: from the oldest snapshot that is kept for
+/// being recent, or else from the newest one. Those of earlier hours and days are single moments.
+fn horizon(decisions: &[PruneDecision], cluster: &str, now: Timestamp) -> Option<Moment> {
+    let kept = decisions.iter().filter(|one| !one.reasons.is_empty());
+    let kept = kept.filter_map(|one| {
+        let (of, moment) = one.stored.as_base(now)?;
+        let recent = [Reason::Last, Reason::LastGood, Reason::JustSaved];
+        let is_recent = one.reasons.iter().any(|reason| recent.contains(reason));
+        (of == cluster).then_some((moment, is_recent))
+    });
+    let kept: Vec<_> = kept.collect();
+    let oldest_recent = kept.iter().find(|(_, is_recent)| *is_recent);
+    oldest_recent.or(kept.last()).map(|(moment, _)| *moment)
 }
 
 /// Keeps the newest valid snapshot, regardless of the rules.
@@ -178,7 +236,9 @@ fn notes(decisions: &[PruneDecision]) -> Vec<String> {
         }
         if one.reasons.contains(&Reason::LastGood) {
             let path = &one.stored.location;
-            notes.push(format!("{path} is kept: none of the newer ones is good"));
+            notes.push(format!(
+                "{path} is kept: none of the newer ones is good and complete"
+            ));
         }
     }
     notes
@@ -298,6 +358,16 @@ mod tests {
         assert_eq!(asked, 2);
         let none_good = removed(found(), 1, |_| false);
         assert_eq!(none_good.len(), 2);
+    }
+
+    #[test]
+    fn the_newest_one_with_all_files_stays() {
+        let mut found = vec![stored(1, "a"), stored(2, "a"), stored(3, "a")];
+        for one in &mut found[..2] {
+            one.record.as_mut().unwrap().files = Some(Default::default());
+        }
+        let gone = removed(found, 1, |_| true);
+        assert_eq!(gone, ["remove snapshot /backups/a-01.db"]);
     }
 
     #[test]

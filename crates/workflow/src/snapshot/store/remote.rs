@@ -7,6 +7,7 @@ use std::sync::Arc;
 use etcdha_clients::s3::{ListedObject, S3Access, S3Client, S3Error};
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::packing::is_snapshot_name;
+use etcdha_formats::snapshot::saved_files::FILES_SUFFIX;
 use etcdha_model::{ObjectLocation, SnapshotLocation};
 use jiff::Timestamp;
 use tokio::task::JoinSet;
@@ -49,7 +50,7 @@ pub(crate) async fn list_remote(
         let named = time_from_name(name);
         if !is_snapshot_name(key) && named.is_none() {
             // Identifying its format would need a download.
-            if !name.is_empty() && !key.ends_with(RECORD) {
+            if !name.is_empty() && !key.ends_with(RECORD) && !key.ends_with(FILES_SUFFIX) {
                 found.others.push((name.to_owned(), None));
             }
             continue;
@@ -57,7 +58,9 @@ pub(crate) async fn list_remote(
         let record = records.remove(key);
         let state = state_from_record(record.as_ref(), object.size);
         let written = named.or(object.modified).unwrap_or(Timestamp::UNIX_EPOCH);
-        let one = stored(location(key), object.size, written, record, state);
+        let mut one = stored(location(key), object.size, written, record, state);
+        let archive = listed.get(&format!("{key}{FILES_SUFFIX}"));
+        one.note_archive(archive.map(|archive| archive.size));
         found.snapshots.push(one);
     }
     // Records whose snapshots are not in the list.

@@ -15,13 +15,16 @@ mod kubeadm;
 mod lint;
 mod manifest;
 mod node;
+mod periods;
 mod plan;
+mod rebuild;
 mod requests;
 mod saved_snapshot;
 mod snapshot;
 mod snapshot_drill;
 mod snapshot_restore;
 mod topology;
+mod total_loss;
 mod version;
 
 pub use alarm::{Alarm, AlarmList};
@@ -52,14 +55,16 @@ pub use kubeadm::KubeadmConfig;
 pub use lint::Lint;
 pub use manifest::{ManifestFinding, ManifestLint, SystemdUnit, UncheckedRule};
 pub(in crate::cli) use node::{CheckedNode, CleanedHost, NodeCheck, NodeCleaning, NodeFinding};
+pub use periods::{BackupGap, BackupMoment, RestorablePeriod};
 pub use plan::{ChangeResult, PhasedPlan, Plan, PlanPhase, PlanStep, UndoPlan};
+pub use rebuild::RebuildResult;
 pub use requests::{
     CertificateRequestList, CertificateRevocation, CertificateSigning, MadeRequest,
     RevokedCertificate, SignedRequest,
 };
 pub use saved_snapshot::{
-    MemberReason, PlaceReason, PrunedSnapshot, SnapshotItem, SnapshotList, SnapshotPruning,
-    SnapshotSavePlan, SnapshotSaved,
+    BackupKey, MemberReason, PlaceReason, PrunedSnapshot, SnapshotExtraction, SnapshotItem,
+    SnapshotList, SnapshotPruning, SnapshotSavePlan, SnapshotSaved,
 };
 pub use snapshot::{
     SnapshotAlarm, SnapshotBucket, SnapshotFinding, SnapshotHashKv, SnapshotInspection,
@@ -71,4 +76,5 @@ pub use snapshot_restore::{
     OldData, RestoredClusterMember, SnapshotClusterRestore, SnapshotRestore,
 };
 pub use topology::TopologyMoveResult;
+pub use total_loss::TotalLoss;
 pub use version::Version;

@@ -82,6 +82,15 @@ pub struct PlaceReason {
 pub struct SnapshotList {
     /// The snapshots.
     pub snapshots: Vec<SnapshotItem>,
+    /// The periods that a continuous backup can restore, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub periods: Vec<super::RestorablePeriod>,
+    /// The gaps between them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<super::BackupGap>,
+    /// The verdict on the newest one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total_loss: Option<super::TotalLoss>,
 }
 
 /// A stored snapshot.
@@ -127,4 +136,30 @@ pub struct PrunedSnapshot {
     pub removed: bool,
     /// Which rules keep it.
     pub reasons: Vec<String>,
+}
+
+/// The result of `snapshot keygen`.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct BackupKey {
+    /// The file with the secret key.
+    pub path: String,
+    /// The public key, for `--recipient`.
+    pub recipient: String,
+    /// False if the file had the key already.
+    pub created: bool,
+}
+
+/// The result of `snapshot extract`.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct SnapshotExtraction {
+    /// The stored snapshot.
+    pub snapshot: String,
+    /// The directory that was created.
+    pub directory: String,
+    /// The number of files beside the snapshot.
+    pub files: usize,
 }

@@ -8,6 +8,7 @@
 pub mod kubelet;
 mod node;
 mod pods;
+pub mod successor;
 #[cfg(test)]
 mod tests;
 

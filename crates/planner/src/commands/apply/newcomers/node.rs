@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 use crate::Planning;
 use crate::request::NodesRequest;
 
-const ROLE_PREFIX: &str = "node-role.kubernetes.io/";
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+pub(super) const ROLE_PREFIX: &str = "node-role.kubernetes.io/";
+pub(super) const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
 /// With this label, load balancers such as MetalLB send the node no traffic.
-const NO_LOAD_BALANCER: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+pub(super) const NO_LOAD_BALANCER: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 /// The labels that each kubelet or kubeadm sets by itself begin like this.
 const AUTOMATIC_LABELS: [&str; 3] = [
@@ -118,13 +118,13 @@ pub(super) fn explain(
     }
 }
 
-fn labels(node: &Value) -> impl Iterator<Item = (String, String)> {
+pub(super) fn labels(node: &Value) -> impl Iterator<Item = (String, String)> {
     let labels = node["metadata"]["labels"].as_object().into_iter().flatten();
     labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
 }
 
 /// The taints that somebody has given a Node, without the times at which they were added.
-fn lasting_taints(node: &Value) -> Vec<Value> {
+pub(super) fn lasting_taints(node: &Value) -> Vec<Value> {
     let taints = node["spec"]["taints"].as_array().into_iter().flatten();
     let lasting = taints.filter(|taint| {
         let key = taint["key"].as_str().unwrap_or_default();

@@ -48,6 +48,7 @@ pub(super) fn with_host_change<T>(
         other_addresses: &model.other_addresses,
         direct_hosts: &Vec::from_iter(endpoint.into_iter().chain(nodes)),
         is_stacked: spec.topology == Topology::Stacked,
+        is_successor: false,
     })
 }
 

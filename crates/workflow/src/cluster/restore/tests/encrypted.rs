@@ -3,8 +3,8 @@
 use etcdha_formats::snapshot::ValueGroup;
 use etcdha_manifest::encryption_config::EncryptionConfig;
 
-use super::encryption::FoundEncryption;
 use super::*;
+use crate::hosts::encryption::FoundEncryption;
 
 const CONFIG: &str = "resources:\n\
                       - resources: [secrets, widgets.example.com]\n  \

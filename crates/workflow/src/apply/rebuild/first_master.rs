@@ -1,0 +1,183 @@
+//! Reads the master in a backup, and plans the `kubeadm init` that makes the first host like it.
+//!
+//! kubeadm's own configuration is in the snapshot, but it may be encrypted there, and it lacks what
+//! was edited by hand. So the saved manifests are the model, as a running master's are for `apply`.
+
+use std::path::Path;
+
+use etcdha_formats::snapshot::saved_files::Origin;
+use etcdha_host::stat;
+use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::nodes::{EtcdHost, NODE_CA};
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
+use etcdha_manifest::kubeadm::{KubeletConfiguration, UserConfig};
+use etcdha_model::{ClusterSpec, EtcdVersion, KubernetesVersion, MemberSpec, PkiSpec, file_text};
+use etcdha_pki::inspect::first_certificate;
+use etcdha_plan::{Action, InitFiles, InitPart, KubeadmInit, KubeadmJoin, Plan, Step, Transient};
+use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
+use etcdha_planner::commands::apply::preflight::check_nodes;
+
+use super::incomplete;
+use crate::apply::create::observe::{Bare, configuration, expected_facts, observe_nodes};
+use crate::apply::inputs::unusable_config;
+use crate::apply::{ApplyRequest, check_hosts, newcomers, preflight, stage};
+use crate::snapshot::files::{
+    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG, OpenedFiles,
+};
+use crate::{ObserveError, Refusal};
+
+/// Reads the master of a backup.
+pub(super) fn read(backup: &OpenedFiles) -> Result<OldMaster, Refusal> {
+    let host = backup.saved.host(Origin::Master);
+    let host = host.ok_or_else(|| incomplete("the files of a master"))?;
+    let text = |path: &str| backup.read(Origin::Master, path).map(file_text);
+    let mut pods = Vec::new();
+    for component in Component::ALL {
+        let path = component.manifest();
+        let bytes = backup.read(Origin::Master, &path).unwrap_or_default();
+        let unreadable = |error| incomplete(&format!("a {path} that etcdha can read ({error})"));
+        pods.push(ComponentPod::parse(component, bytes).map_err(unreadable)?);
+    }
+    let pki = pods.first().and_then(ComponentPod::certificates_dir);
+    let pki = pki.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into());
+    let certificate = backup.read(Origin::Master, pki.join("apiserver.crt"));
+    let names = certificate.and_then(|bytes| first_certificate(bytes).ok());
+    let names = names
+        .map(|facts| facts.extensions.names)
+        .unwrap_or_default();
+    let addresses = names.ip.iter().map(ToString::to_string);
+    let kubelet = |path| KubeletConfiguration::parse(&text(path)?).ok();
+    let flags = text(KUBELET_FLAGS).unwrap_or_default();
+    let flags = flags
+        .split_once("KUBELET_KUBEADM_ARGS=")
+        .unwrap_or_default()
+        .1;
+    let flags = flag_values(flags.trim().trim_matches('"').split_whitespace());
+    let socket = |path| Some(kubelet(path)?.text("containerRuntimeEndpoint")?.to_owned());
+    let by_flag = || flags.get("container-runtime-endpoint")?.last().cloned();
+    Ok(OldMaster {
+        name: host.name.clone(),
+        addresses: host.addresses.clone(),
+        pods,
+        etcd: text(ETCD_MANIFEST).and_then(|it| EtcdSetup::of_manifest(ETCD_MANIFEST.into(), &it)),
+        certified_names: names.dns.iter().cloned().chain(addresses).collect(),
+        kubelet: kubelet(KUBELET_CONFIG).unwrap_or_default(),
+        cri_socket: by_flag().or_else(|| socket(KUBELET_INSTANCE_CONFIG)),
+        kubelet_flags: flags,
+    })
+}
+
+/// Gives `spec` the releases that the old master ran. The cluster file is outdated after every
+/// `kubeadm upgrade`, and a restore is not the moment for an upgrade.
+pub(super) fn adopt_releases(spec: &mut ClusterSpec, old: &OldMaster) {
+    let image = old.pods.first().and_then(|pod| pod.images().next());
+    if let Some(release) = image.and_then(KubernetesVersion::from_image) {
+        spec.kubernetes.version = Some(release);
+    }
+    let image = old.etcd.as_ref().and_then(|etcd| etcd.image.as_deref());
+    if let Some((image, release)) = image.and_then(|it| Some((it, EtcdVersion::from_image(it)?))) {
+        (spec.etcd.image, spec.etcd.version) = (image.to_owned(), release);
+    }
+}
+
+/// Observes the nodes, and prepares kubeadm's configuration for the first master.
+pub(super) fn observe(
+    request: &ApplyRequest,
+    first: &MemberSpec,
+    (backup, old): (&OpenedFiles, &OldMaster),
+    external: &[EtcdHost],
+) -> Result<Bare, ObserveError> {
+    let (spec, node) = (&request.spec, request.spec.node(first));
+    let is_resumed = stat::exists(node.path(KubeadmInit::UNFINISHED))?;
+    let ca = backup.read(Origin::Master, NODE_CA).unwrap_or_default();
+    let reachable = preflight::reachable(spec).into_iter();
+    let nodes = observe_nodes(spec, reachable, ca, is_resumed.then_some(first))?;
+    let own = nodes.iter().find(|node| node.member == *first);
+    let installed = own
+        .map(|it| check_hosts::versions(request, it))
+        .transpose()?;
+    let described = described_by(spec.spec.clone(), old);
+    let (mut config, api, _) = configuration(
+        described,
+        &UserConfig::default(),
+        first,
+        installed.unwrap_or_default(),
+    )?;
+    let mut settings = old.settings(spec, first);
+    if let Some(socket) = &settings.cri_socket
+        && !stat::exists(node.path(Path::new(socket.trim_start_matches("unix://"))))?
+    {
+        settings.cri_socket = None;
+    }
+    let adapted = config.adapt_to_restore(&settings);
+    adapted.map_err(|why| unusable_config(spec, &why))?;
+    let facts = expected_facts(spec, first, nodes, &config, api)?;
+    check_nodes(&facts)?;
+    // kubeadm's pods are rendered later, because the host may not have kubeadm yet.
+    old.patches(spec, first, &old.pods)?;
+    Ok(Bare {
+        facts,
+        config,
+        first_member: old.first_member(spec, first)?,
+        external: external.to_vec(),
+        is_resumed,
+        notes: Vec::new(),
+    })
+}
+
+/// Returns the cluster with the settings that decide the images and the certificate's names.
+fn described_by(mut spec: ClusterSpec, old: &OldMaster) -> ClusterSpec {
+    let apiserver = old.pods.first();
+    let range = apiserver.and_then(|pod| pod.flag("service-cluster-ip-range"));
+    if let Some(range) = range.and_then(|text| text.parse().ok()) {
+        spec.networking.service_subnet = range;
+    }
+    if let Some(domain) = old.kubelet.text("clusterDomain") {
+        domain.clone_into(&mut spec.networking.dns_domain);
+    }
+    let image = apiserver.and_then(|pod| pod.images().next());
+    if let Some((repository, _)) = image.and_then(|image| image.rsplit_once('/')) {
+        spec.kubernetes.image_repository = Some(repository.to_owned());
+    }
+    spec
+}
+
+/// Plans the front ends and the first control plane.
+pub(super) fn start(
+    request: &ApplyRequest,
+    bare: &Bare,
+    old: &OldMaster,
+    is_prediction: bool,
+) -> Result<Plan, ObserveError> {
+    let (spec, mut facts) = (&request.spec, bare.facts.clone());
+    // A worker that has a front end finds the new master through it at once. The others get theirs
+    // later, when kube-proxy has been prepared for it.
+    facts
+        .nodes
+        .retain(|node| !node.has_joined() || !node.frontend.is_empty());
+    let mut plan = stage::frontend(spec, &facts, &[])?;
+    let (mut config, mut patches) = (bare.config.clone(), Vec::new());
+    let first = facts
+        .nodes
+        .iter()
+        .find(|node| node.member.name == facts.source);
+    if let Some(first) = first.filter(|_| !is_prediction) {
+        let rendered = newcomers::render(request, &facts, first, &spec.node(&first.member))?;
+        patches = old.patches(spec, &first.member, &rendered)?;
+    }
+    if !patches.is_empty() {
+        config.use_patches(KubeadmJoin::PATCHES);
+    }
+    let init = KubeadmInit {
+        part: InitPart::Restored,
+        ignored_checks: Vec::new(),
+        files: Transient::new(InitFiles {
+            config: config.text(),
+            etcd: bare.first_member.clone(),
+            patches,
+        }),
+    };
+    plan.steps
+        .push(Step::new(&facts.source, Action::KubeadmInit(init)).independent());
+    Ok(plan)
+}

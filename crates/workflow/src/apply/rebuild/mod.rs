@@ -1,0 +1,439 @@
+//! `restore` on bare hosts: rebuilds a lost cluster from a backup.
+//!
+//! It is the creation of a cluster with three differences: the CAs and keys come from the backup,
+//! etcd starts on the snapshot, and kubeadm leaves the objects in it alone. Once the first master
+//! serves, `apply` does the rest. `progress.rs` decides whether a rebuild is due, `phase.rs` has the
+//! order, and each other file plans one part.
+
+mod cluster_file;
+mod data;
+mod files;
+mod first_master;
+mod nodes;
+mod old_hosts;
+mod phase;
+mod progress;
+
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+pub use cluster_file::{NewHost, RebuildFile};
+use etcdha_clients::etcd::connect_all;
+use etcdha_formats::snapshot::{SnapshotRecord, is_in_future};
+use etcdha_host::stat;
+use etcdha_inventory::nodes::EtcdHost;
+use etcdha_model::{MemberSpec, RefusalId, Topology, counted, some_of};
+use etcdha_plan::{Events, Plan, Step};
+use etcdha_planner::commands::apply::create::check_etcd;
+use etcdha_planner::commands::apply::endpoint::default_endpoint;
+use etcdha_planner::commands::apply::hosts;
+use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
+use etcdha_planner::commands::apply::preflight::topology_differs;
+use etcdha_planner::commands::apply::still_used::Servers;
+use jiff::Timestamp;
+pub use nodes::{Reported, wait_for_leases};
+use phase::Phase;
+use progress::Marker;
+pub use progress::{Lost, find};
+
+use super::create::observe::Bare;
+use super::create::{etcd, outline};
+use super::declare::{Defaults, UNAUTHORIZED};
+use super::{ApplyRequest, check_hosts, endpoint, plan_change, preflight, read_inputs};
+use crate::frontend::proxy;
+use crate::hosts::ca_location::ca_files;
+use crate::hosts::identity;
+use crate::member::phases::MemberChange;
+use crate::run::phases::{Phases, PlannedPhase};
+use crate::run::{ActiveRun, RunError};
+use crate::snapshot::files::OpenedFiles;
+use crate::snapshot::restore::{self, ObservedSnapshot};
+use crate::{Cluster, ObserveError, Refusal};
+
+/// The `command` of a rebuild's plan, by which an interrupted one is recognized.
+pub const COMMAND: &str = "restore";
+
+/// The parameters of a rebuild.
+pub struct RebuildRequest {
+    /// The cluster, and the options for the phases of `apply`.
+    pub apply: ApplyRequest,
+    pub file: RebuildFile,
+    /// The state of the hosts.
+    pub lost: Lost,
+    /// The snapshot's name, as the operator gave it.
+    pub snapshot: PathBuf,
+    /// The plain snapshot.
+    pub opened: Arc<File>,
+    pub record: Option<SnapshotRecord>,
+    pub backup: OpenedFiles,
+    /// Whether to accept a snapshot without a correct digest.
+    pub skip_hash_check: bool,
+    /// Whether to accept a snapshot of a newer release of etcd.
+    pub allow_newer: bool,
+}
+
+/// What the phases up to the first apiserver are planned from.
+pub struct Rebuild {
+    request: RebuildRequest,
+    snapshot: ObservedSnapshot,
+    marker: Marker,
+    /// The master in the backup. An etcd without Kubernetes has none.
+    old_master: Option<OldMaster>,
+    /// The nodes, unless there are no masters or the first one runs already.
+    bare: Option<Bare>,
+    /// The hosts of an external etcd.
+    external: Vec<EtcdHost>,
+    ca_place: Option<files::CaPlace>,
+}
+
+/// All that a rebuild is going to do.
+pub struct PlannedRebuild {
+    /// The steps of all phases.
+    pub plan: Plan,
+    /// The cluster as it is going to be.
+    pub spec: Cluster,
+    /// Every revision from this one on is from after the rebuild.
+    pub first_revision: i64,
+    /// True if an external etcd keeps its data, so that the snapshot is not used.
+    pub keeps_data: bool,
+    course: Course,
+}
+
+enum Course {
+    FromBackup {
+        rebuild: Box<Rebuild>,
+        phases: Vec<(Phase, PlannedPhase<()>)>,
+        later: Vec<Step>,
+    },
+    /// An earlier run has brought the first master back, and only the phases of `apply` are left.
+    Rest(Option<Box<MemberChange<super::phase::Phase>>>),
+}
+
+fn incomplete(missing: &str) -> Refusal {
+    let what = format!("the backup lacks {missing}");
+    let fix = "restore from another one; etcdha snapshot list shows which are complete";
+    Refusal::new(RefusalId::BackupIncomplete, what, fix)
+}
+
+/// Returns the refusal for a snapshot that was saved without the files for a rebuild.
+pub fn no_files() -> Refusal {
+    let what = "all masters are bare hosts, and the snapshot was saved without their CAs and keys";
+    let fix = "name a snapshot that was saved with a recipient; if there is none, see \
+               docs/emergency/all-masters-lost.md";
+    Refusal::new(RefusalId::BackupIncomplete, what, fix)
+}
+
+/// Checks that the hosts of etcd and of the control plane can be reached, and are the right ones.
+///
+/// # Errors
+/// The first one for which that is not so.
+pub fn ensure_reachable(spec: &Cluster) -> Result<(), Refusal> {
+    identity::ensure(spec, spec.all_but_workers())
+}
+
+/// Checks the backup and the hosts, plans all phases, and changes nothing.
+///
+/// # Errors
+/// Facts can't be collected, or the rebuild is refused.
+pub async fn plan(mut request: RebuildRequest) -> Result<PlannedRebuild, ObserveError> {
+    let has_masters = request.apply.spec.control_planes().next().is_some();
+    let old_master = has_masters
+        .then(|| first_master::read(&request.backup))
+        .transpose()?;
+    let former = cluster_file::former_members(&request.backup, request.apply.spec.topology);
+    let skipped = preflight::check_access(&request.apply.spec)?;
+    let (ca_place, mut notes) = complete_request(&mut request, old_master.as_ref(), &former)?;
+    let silent = old_hosts::ensure_silent(&request.apply, &former, request.record.as_ref());
+    notes.extend(silent.await?);
+    let skipped = some_of(skipped.iter().map(|member| member.name.as_str()));
+    if !skipped.is_empty() {
+        notes.push(format!(
+            "These nodes can't be reached by ssh, and are left alone: {skipped}."
+        ));
+    }
+    let (spec, keeps_data) = (request.apply.spec.clone(), request.lost.keeps_data);
+    let (mut plan, first_revision, course) = match request.lost.marker.clone() {
+        Some(marker) if marker.is_serving => {
+            let mut rest = None;
+            if has_masters {
+                rest = Some(Box::new(Box::pin(plan_change(request.apply, true)).await?));
+            }
+            let plan = rest.as_ref().map(|rest| rest.plan.clone());
+            (
+                plan.unwrap_or_default(),
+                marker.first_revision,
+                Course::Rest(rest),
+            )
+        }
+        _ => {
+            let rebuild = Box::pin(Rebuild::observe(request, old_master, ca_place)).await?;
+            let first_revision = rebuild.marker.first_revision;
+            let (plan, course) = Box::pin(rebuild.plan()).await?;
+            (plan, first_revision, course)
+        }
+    };
+    COMMAND.clone_into(&mut plan.command);
+    plan.headline = match spec.control_planes().count() {
+        0 => counted(spec.etcd_members().count(), "member"),
+        masters => counted(masters, "master"),
+    };
+    plan.headline = format!(
+        "rebuild cluster {} from its backup ({})",
+        spec.name, plan.headline
+    );
+    plan.notes.splice(0..0, notes);
+    Ok(PlannedRebuild {
+        plan,
+        spec,
+        first_revision,
+        keeps_data,
+        course,
+    })
+}
+
+/// Gives the request what the backup knows better than the cluster file, and an endpoint if the
+/// nodes could not find the new masters otherwise. Returns the place of etcd's CA, and warnings.
+fn complete_request(
+    request: &mut RebuildRequest,
+    old_master: Option<&OldMaster>,
+    former: &[MemberSpec],
+) -> Result<(Option<files::CaPlace>, Vec<String>), ObserveError> {
+    let (mut spec, mut notes) = (request.apply.spec.clone(), Vec::new());
+    if let Some(old) = old_master {
+        if old.etcd.is_some() != (spec.topology == Topology::Stacked) {
+            return Err(topology_differs("the backup").into());
+        }
+        first_master::adopt_releases(&mut spec, old);
+        cluster_file::add_lost_masters(&mut spec, former);
+        let endpoint = default_endpoint(&spec, endpoint::observe_name(&spec)?);
+        let anonymous = old.pods.first().and_then(|pod| pod.flag("anonymous-auth"));
+        let accepted = &spec.frontend.accept;
+        let lacks_code = anonymous == Some("false") && !accepted.contains(&UNAUTHORIZED);
+        let defaults = Defaults {
+            accept: (lacks_code && endpoint.is_some())
+                .then(|| [accepted.as_slice(), &[UNAUTHORIZED]].concat()),
+            endpoint,
+            ca: None,
+        };
+        if let Some((endpoint, vip)) = &defaults.endpoint {
+            request.file.text = defaults.edited(&request.file.text).ok_or_else(|| {
+                let what = "the endpoint can't be added to the cluster file";
+                let fix =
+                    format!("set apiserver.controlPlaneEndpoint: {endpoint}, frontend.vip: {vip}");
+                Refusal::new(RefusalId::EndpointByHand, what, fix)
+            })?;
+            defaults.set(&mut spec);
+        }
+        // The restored data has the add-ons, and nodes can join without the user's settings.
+        spec.addons.clear();
+        match read_inputs(&spec) {
+            Ok(inputs) => request.apply.inputs = inputs,
+            Err(_) if request.file.is_from_backup() => {}
+            Err(refusal) => notes.push(format!("This file is not used: {}.", refusal.what)),
+        }
+    }
+    let ca_key = spec.hosts.resolve(&ca_files(&spec.pki).key);
+    let is_ca_lost = !request.lost.keeps_data || !stat::is_file(ca_key).unwrap_or(false);
+    let ca_place = is_ca_lost.then(|| files::place_ca(&mut spec, &request.backup));
+    request.apply.set_spec(spec);
+    request.apply.is_restoring = true;
+    Ok((ca_place.flatten(), notes))
+}
+
+impl Rebuild {
+    async fn observe(
+        request: RebuildRequest,
+        old_master: Option<OldMaster>,
+        ca_place: Option<files::CaPlace>,
+    ) -> Result<Self, ObserveError> {
+        let (apply, spec) = (&request.apply, &request.apply.spec);
+        let snapshot = read_snapshot(&request)?;
+        let missing = request
+            .backup
+            .saved
+            .missing(&snapshot.summary.encryption_keys);
+        if !missing.is_empty() {
+            return Err(incomplete(&some_of(missing.iter().map(String::as_str))).into());
+        }
+        let external = etcd::observe(spec)?;
+        let mut bare = None;
+        if !request.lost.has_master {
+            check_etcd(spec, &external, apply.add.allow_two)?;
+            if let Some((first, old)) = spec.control_planes().next().zip(old_master.as_ref()) {
+                bare = Some(first_master::observe(
+                    apply,
+                    first,
+                    (&request.backup, old),
+                    &external,
+                )?);
+            }
+        }
+        if let Some(bare) = bare.as_ref().filter(|bare| !bare.is_resumed) {
+            let survey = check_hosts::survey(apply, &bare.facts, Servers::Declared);
+            hosts::check(&apply.planning(), &Box::pin(survey).await?)?;
+            proxy::check(spec, &bare.facts.names())?;
+        }
+        let marker = decide(&request, &snapshot).await?;
+        Ok(Self {
+            request,
+            snapshot,
+            marker,
+            old_master,
+            bare,
+            external,
+            ca_place,
+        })
+    }
+
+    async fn plan(self) -> Result<(Plan, Course), ObserveError> {
+        let (mut plan, mut phases) = (Plan::default(), Vec::new());
+        let has_master = self.request.lost.has_master;
+        for phase in phase::ALL {
+            if !has_master || phase == Phase::TakeOver {
+                let planned = Box::pin(phase.plan(&self, true)).await?;
+                plan.append_phase(planned.plan.clone());
+                phases.push((phase, planned));
+            }
+        }
+        let first_outlined = plan.steps.len();
+        if let Some(bare) = &self.bare {
+            plan.append_phase(outline(&self.request.apply, bare)?);
+        }
+        plan.differences.splice(0..0, self.differences());
+        let course = Course::FromBackup {
+            later: plan.steps[first_outlined..].to_vec(),
+            rebuild: Box::new(self),
+            phases,
+        };
+        Ok((plan, course))
+    }
+
+    fn differences(&self) -> Vec<String> {
+        let mut lines = vec![match self.marker.cluster_id {
+            None => "etcd has its data, which is left alone.".to_owned(),
+            Some(_) if self.marker.snapshot_sha256 != self.snapshot.sha256 => {
+                "The data that the interrupted run has restored is kept.".to_owned()
+            }
+            Some(_) => format!(
+                "The data is that of revision {}. Whatever was written later is lost.",
+                self.snapshot.summary.revision
+            ),
+        }];
+        if self.old_master.is_some() {
+            lines.push("The Nodes of the lost masters are deleted.".to_owned());
+            lines.push(
+                "Once the first master serves, the rest is planned as by etcdha apply, and the \
+                 workers are pointed at the new masters."
+                    .to_owned(),
+            );
+        }
+        lines
+    }
+}
+
+fn read_snapshot(request: &RebuildRequest) -> Result<ObservedSnapshot, ObserveError> {
+    let keep_going = |_, _| !etcdha_host::interrupt::is_requested();
+    let damaged = |why: String| {
+        let what = format!("{}: {why}", request.snapshot.display());
+        Refusal::new(RefusalId::SnapshotDamaged, what, "use another snapshot").into()
+    };
+    match restore::snapshot(&request.snapshot, Some(&request.opened), &keep_going) {
+        Ok(read) => read.map_err(damaged),
+        Err(restore::ObserveError::File(error)) => Err(error.into()),
+        Err(restore::ObserveError::Interrupted) => {
+            let path = etcdha_host::HostPath::from(&request.snapshot);
+            Err(path
+                .error("read", std::io::ErrorKind::Interrupted.into())
+                .into())
+        }
+    }
+}
+
+/// Chooses the first revision, or takes that of the run whose data is on the hosts.
+async fn decide(
+    request: &RebuildRequest,
+    snapshot: &ObservedSnapshot,
+) -> Result<Marker, ObserveError> {
+    let mut marker = Marker {
+        snapshot_sha256: snapshot.sha256.clone(),
+        first_revision: 0,
+        cluster_id: None,
+        is_serving: false,
+    };
+    if let Some(earlier) = &request.lost.marker {
+        let needs_snapshot = !request.lost.has_master && !request.lost.keeps_data;
+        if needs_snapshot && earlier.snapshot_sha256 != snapshot.sha256 {
+            let what = "an interrupted restore has put the data of another snapshot on the hosts";
+            let fix =
+                "repeat it with that snapshot: etcdha resume; or empty etcd's data directories";
+            return Err(Refusal::new(RefusalId::RestoredBefore, what, fix).into());
+        }
+        return Ok(earlier.clone());
+    }
+    if request.lost.keeps_data {
+        for member in connect_all(&request.apply.etcd()?).await?.iter().take(1) {
+            marker.first_revision = member.linearizable_read().await?.0;
+        }
+        return Ok(marker);
+    }
+    let now = Timestamp::now();
+    if let Some(record) = request
+        .record
+        .as_ref()
+        .filter(|it| is_in_future(it.taken_at, now))
+    {
+        let what = format!(
+            "the snapshot is of {:.0}, and this machine's clock says {now:.0}",
+            record.taken_at
+        );
+        let fix = "set the clock: the new revisions and certificates depend on it";
+        return Err(Refusal::new(RefusalId::ClockSkew, what, fix).into());
+    }
+    marker.first_revision = data::first_revision(snapshot.summary.revision, now);
+    marker.cluster_id = data::plan(request, snapshot, marker.first_revision)?.1;
+    Ok(marker)
+}
+
+impl PlannedRebuild {
+    /// Applies the phases and ends the run. Returns the warnings of the phases that could not be
+    /// planned before, and that nobody has therefore seen.
+    ///
+    /// # Errors
+    /// A step failed, or a later phase is refused when its turn comes.
+    pub async fn apply(
+        self,
+        mut run: ActiveRun<'_>,
+        events: &dyn Events,
+    ) -> Result<Vec<String>, RunError> {
+        let mut warnings = Vec::new();
+        let rest = match self.course {
+            Course::Rest(rest) => rest.map(|rest| *rest),
+            Course::FromBackup {
+                rebuild,
+                phases,
+                later,
+            } => {
+                let phases = Phases {
+                    planned: phases,
+                    are_predictions: true,
+                };
+                (run, _) = Box::pin(phases.apply(&*rebuild, run, &later, events)).await?;
+                let mut rest = None;
+                if rebuild.old_master.is_some() {
+                    let planning = Box::pin(plan_change(rebuild.request.apply, true));
+                    let change;
+                    (run, change) = run.plan_next(planning).await?;
+                    warnings.extend(change.plan.warnings().map(ToString::to_string));
+                    rest = Some(change);
+                }
+                rest
+            }
+        };
+        match rest {
+            Some(change) => drop(Box::pin(change.apply(run, events)).await?),
+            None => drop(run.finish(events)),
+        }
+        Ok(warnings)
+    }
+}

@@ -1,0 +1,137 @@
+//! The Nodes of a rebuilt cluster: the old masters' give way, and the others must report again.
+//!
+//! Invariant: a Node's status proves nothing here, because it comes from the snapshot.
+
+use std::time::{Duration, Instant};
+
+use etcdha_clients::apiserver::{ApiAccess, ApiError, list_nodes};
+use etcdha_plan::{Action, DeleteNode, Step, Target};
+use etcdha_planner::commands::apply::newcomers::successor::take_over;
+use futures_util::future::try_join_all;
+use tokio::time::sleep;
+
+use crate::apply::observe::{find_source, no_apiserver};
+use crate::apply::{ApplyRequest, preflight};
+use crate::{Cluster, ObserveError, Refusal};
+
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long the nodes get to renew their Leases. A kubelet tries every ten seconds.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// How many Leases are read at once.
+const BATCH: usize = 20;
+
+fn unanswered(error: &ApiError) -> Refusal {
+    no_apiserver(&[error.to_string()])
+}
+
+/// Lets the first master's Node take over from the one named `model`, and deletes the Nodes of all
+/// other masters. None of those has joined yet.
+pub(super) async fn replace_masters(
+    request: &ApplyRequest,
+    model: &str,
+) -> Result<Vec<Step>, ObserveError> {
+    let (spec, timeout) = (&request.spec, request.access.timeout);
+    let deadline = Instant::now() + Duration::from_secs(request.add.wait_seconds);
+    let (first, api, access, listed) = loop {
+        let look = async {
+            let (first, api, access) =
+                find_source(spec, &preflight::reachable(spec), timeout).await?;
+            let listed = list_nodes(&access).await.map_err(|it| unanswered(&it))?;
+            if listed.iter().all(|node| node.name != first.name.as_str()) {
+                let why = format!("the kubelet of {} has not registered its Node", first.name);
+                return Err(no_apiserver(&[why]).into());
+            }
+            Ok::<_, ObserveError>((first.name, api, access, listed))
+        };
+        match look.await {
+            Ok(found) => break found,
+            Err(ObserveError::Refused(_)) if Instant::now() < deadline => sleep(INTERVAL).await,
+            Err(error) => return Err(error),
+        }
+    };
+    let masters = listed.iter().filter(|node| node.is_control_plane);
+    let (own, old): (Vec<_>, Vec<_>) = masters.partition(|node| node.name == first.as_str());
+    let mut steps = Vec::new();
+    if own.is_empty() {
+        let model = old.iter().min_by_key(|node| node.name != model);
+        let object = match model {
+            Some(model) => {
+                access
+                    .object(&format!("/api/v1/nodes/{}", model.name))
+                    .await
+            }
+            None => Ok(None),
+        };
+        let object = object.map_err(|it| unanswered(&it))?.unwrap_or_default();
+        let mark = take_over(&api, first.as_str(), &object);
+        steps.push(Step::new(&first, Action::MarkMaster(mark)));
+    }
+    for node in old {
+        let (api, name) = (api.clone(), node.name.clone());
+        steps.push(Step::new(
+            Target::Cluster,
+            Action::DeleteNode(DeleteNode { api, name }),
+        ));
+    }
+    Ok(steps)
+}
+
+/// Which nodes have reported to the rebuilt control plane.
+#[derive(Clone, Debug, Default)]
+pub struct Reported {
+    /// The number of nodes whose kubelets have renewed their Leases.
+    pub renewed: usize,
+    /// The names of the others.
+    pub silent: Vec<String>,
+}
+
+/// Waits until every node has renewed its Lease, which then has a revision from after the rebuild.
+///
+/// # Errors
+/// No apiserver answers.
+pub async fn wait_for_leases(
+    spec: &Cluster,
+    first_revision: i64,
+    timeout: Duration,
+) -> Result<Reported, ObserveError> {
+    let (.., access) = find_source(spec, &preflight::reachable(spec), timeout).await?;
+    let listed = list_nodes(&access).await.map_err(|it| unanswered(&it))?;
+    let mut silent: Vec<_> = listed.iter().map(|node| node.name.clone()).collect();
+    let deadline = Instant::now() + LEASE_TIMEOUT;
+    loop {
+        let is_last = Instant::now() >= deadline;
+        match still_silent(&access, &silent, first_revision).await {
+            Ok(names) => silent = names,
+            Err(error) if is_last => return Err(unanswered(&error).into()),
+            Err(_) => {}
+        }
+        if silent.is_empty() || is_last {
+            let renewed = listed.len() - silent.len();
+            return Ok(Reported { renewed, silent });
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn still_silent(
+    access: &ApiAccess,
+    names: &[String],
+    first_revision: i64,
+) -> Result<Vec<String>, ApiError> {
+    let if_silent = async |name: &String| {
+        let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}");
+        let lease = access.object(&path).await?.unwrap_or_default();
+        let revision = lease["metadata"]["resourceVersion"].as_str();
+        let revision = revision.and_then(|text| text.parse::<i64>().ok());
+        let is_renewed = revision.is_some_and(|revision| revision > first_revision);
+        Ok::<_, ApiError>((!is_renewed).then(|| name.clone()))
+    };
+    let mut silent = Vec::new();
+    for batch in names.chunks(BATCH) {
+        let answers = try_join_all(batch.iter().map(&if_silent)).await?;
+        silent.extend(answers.into_iter().flatten());
+    }
+    Ok(silent)
+}

@@ -1,0 +1,148 @@
+//! The phases of a rebuild up to its first apiserver. Most are those that create a cluster.
+
+use etcdha_plan::{Context, Plan};
+use etcdha_planner::commands::apply::external_etcd::{self, Part};
+use etcdha_planner::commands::apply::join;
+use etcdha_planner::commands::apply::stage::of_steps;
+
+use super::progress::Marker;
+use super::{Rebuild, data, files, first_master, nodes};
+use crate::ObserveError;
+use crate::apply::create::etcd;
+use crate::apply::{http_proxy, stage};
+use crate::run::phases::{self, PlannedPhase};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Packages,
+    Preflight,
+    Prepare,
+    ClusterFile,
+    Files,
+    EtcdCertificates,
+    Etcd(Part),
+    Data,
+    FirstMaster,
+    TakeOver,
+}
+
+/// The data is in place before anything starts, so no kubelet ever sees an empty cluster.
+pub(super) const ALL: [Phase; 12] = [
+    Phase::Packages,
+    Phase::Preflight,
+    Phase::Prepare,
+    Phase::ClusterFile,
+    Phase::Files,
+    Phase::EtcdCertificates,
+    Phase::Etcd(Part::Files),
+    Phase::Data,
+    Phase::Etcd(Part::Start),
+    Phase::Etcd(Part::Verify),
+    Phase::FirstMaster,
+    Phase::TakeOver,
+];
+
+impl phases::Phase for Phase {
+    type Shared = Rebuild;
+    type Summary = ();
+
+    async fn plan_now(&self, rebuild: &Rebuild) -> Result<PlannedPhase<()>, ObserveError> {
+        Box::pin(self.plan(rebuild, false)).await
+    }
+
+    /// These can be planned only when the CA is back, and when an apiserver serves.
+    fn may_gain_work(&self) -> bool {
+        matches!(self, Self::EtcdCertificates | Self::TakeOver)
+    }
+}
+
+impl Phase {
+    fn headline(self) -> &'static str {
+        match self {
+            Self::Packages => "install the packages",
+            Self::Preflight => "check the masters",
+            Self::Prepare => "prepare the hosts",
+            Self::ClusterFile => "write the cluster file",
+            Self::Files => "put the CAs and keys back",
+            Self::EtcdCertificates => "issue etcd's certificates",
+            Self::Etcd(Part::Files) => "set up etcd",
+            Self::Data => "restore the data",
+            Self::Etcd(Part::Start) => "start etcd",
+            Self::Etcd(Part::Verify) => "verify etcd",
+            Self::FirstMaster => "start the first master",
+            Self::TakeOver => "take over from the lost hosts",
+        }
+    }
+
+    /// A prediction is made before the earlier phases have run, and is never applied.
+    pub(super) async fn plan(
+        self,
+        rebuild: &Rebuild,
+        is_prediction: bool,
+    ) -> Result<PlannedPhase<()>, ObserveError> {
+        let (request, apply) = (&rebuild.request, &rebuild.request.apply);
+        let (spec, bare) = (&apply.spec, rebuild.bare.as_ref());
+        let (mut authority, mut access) = (None, None);
+        let mut plan = match (self, bare) {
+            (Self::Packages, Some(bare)) => stage::packages(apply, &bare.facts)?,
+            (Self::Preflight, Some(bare)) if !bare.is_resumed => {
+                of_steps(join::preflight(&apply.planning(), &bare.facts))
+            }
+            (Self::Prepare, Some(bare)) => {
+                let mut plan = stage::prepare(spec, &bare.facts)?;
+                plan.steps.extend(http_proxy::plan(spec, &bare.facts)?);
+                plan
+            }
+            (Self::ClusterFile, _) => of_steps(request.file.steps(&apply.file, &request.backup)),
+            (Self::Files, _) => {
+                let mut steps = files::plan(spec, &request.backup, rebuild.ca_place.as_ref())?;
+                steps.extend(rebuild.marker.step(spec)?);
+                of_steps(steps)
+            }
+            (Self::EtcdCertificates, _) if !is_prediction && request.backup.etcd_ca().is_some() => {
+                let facts = bare.map(|bare| &bare.facts);
+                let plan;
+                (plan, authority) = etcd::certificates(apply, facts, &rebuild.external)?;
+                plan
+            }
+            (Self::Etcd(part), _) if rebuild.marker.cluster_id.is_some() => {
+                if part == Part::Verify && !is_prediction && !rebuild.external.is_empty() {
+                    access = Some(apply.etcd()?);
+                }
+                of_steps(external_etcd::plan(spec, &rebuild.external, part)?)
+            }
+            (Self::Data, _) if rebuild.marker.cluster_id.is_some() => {
+                let first_revision = rebuild.marker.first_revision;
+                of_steps(data::plan(request, &rebuild.snapshot, first_revision)?.0)
+            }
+            (Self::FirstMaster, Some(bare)) => match &rebuild.old_master {
+                Some(old) => first_master::start(apply, bare, old, is_prediction)?,
+                None => Plan::default(),
+            },
+            (Self::TakeOver, _) => Box::pin(take_over(rebuild, is_prediction)).await?,
+            _ => Plan::default(),
+        };
+        self.headline().clone_into(&mut plan.headline);
+        let context = Context {
+            authority,
+            access,
+            snapshot: Some(request.opened.clone()),
+            ..apply.context_for(&plan)
+        };
+        Ok(PlannedPhase::new(plan, context))
+    }
+}
+
+async fn take_over(rebuild: &Rebuild, is_prediction: bool) -> Result<Plan, ObserveError> {
+    let (request, mut steps) = (&rebuild.request, Vec::new());
+    if let Some(old) = rebuild.old_master.as_ref().filter(|_| !is_prediction) {
+        steps = nodes::replace_masters(&request.apply, &old.name).await?;
+    }
+    steps.extend(data::marks(request, &rebuild.marker)?);
+    let serving = Marker {
+        is_serving: true,
+        ..rebuild.marker.clone()
+    };
+    steps.extend(serving.step(&request.apply.spec)?);
+    Ok(of_steps(steps))
+}

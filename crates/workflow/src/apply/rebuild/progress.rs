@@ -1,0 +1,208 @@
+//! Decides whether a cluster has to be rebuilt, and how far an earlier rebuild has come.
+//!
+//! A file on the first host records which data the rebuild has put on the hosts. Without it, that
+//! data could not be told from what is left of the lost cluster.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::{DataDirState, HOST_STATE};
+use etcdha_host::stat;
+use etcdha_model::{ClusterId, MemberSpec, Topology};
+use etcdha_plan::{
+    Action, FileExpectation, KUBELET_CONF, KubeadmInit, KubeadmJoin, Step, WriteFile,
+};
+use etcdha_planner::credentials::ADMIN_CONF;
+use serde_json::{Value, json};
+
+use crate::Cluster;
+use crate::hosts::etcd_setup::read_setup;
+use crate::hosts::identity;
+
+/// The file on a master. `kubeadm reset` deletes it together with the certificates.
+const ON_MASTER: &str = "/etc/kubernetes/pki/.etcdha-rebuild";
+
+/// What a rebuild has decided before it wrote any data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Marker {
+    pub(super) snapshot_sha256: String,
+    /// No object of the cluster had this revision or a later one before the rebuild.
+    pub(super) first_revision: i64,
+    /// The ID of the restored etcd, or `None` if the data of an external one is kept.
+    pub(super) cluster_id: Option<ClusterId>,
+    /// True once etcd and the first master serve.
+    pub(super) is_serving: bool,
+}
+
+/// The state of the hosts of a cluster that is lost, or is being rebuilt.
+#[derive(Clone, Debug)]
+pub struct Lost {
+    /// The decisions of an earlier run, if its data is on the hosts.
+    pub(super) marker: Option<Marker>,
+    /// True if only the masters are lost, and an external etcd has its data.
+    pub(super) keeps_data: bool,
+    /// True if `kubeadm init` has ended on the first master.
+    pub(super) has_master: bool,
+}
+
+impl Lost {
+    /// Returns the snapshot's SHA-256 if an earlier run has brought the cluster back from it.
+    pub fn rebuilt_from(&self) -> Option<&str> {
+        let marker = self.marker.as_ref().filter(|marker| marker.is_serving)?;
+        Some(&marker.snapshot_sha256)
+    }
+}
+
+/// Returns `None` if any master or member is still set up, or if that is not known.
+///
+/// # Errors
+/// A host's files can't be read.
+pub fn find(spec: &Cluster) -> Result<Option<Lost>, FileError> {
+    if identity::ensure(spec, spec.all_but_workers()).is_err() {
+        return Ok(None);
+    }
+    let mut data = Vec::new();
+    for member in spec.etcd_members() {
+        data.push(spec.node(member).data_dir(spec.data_dir(&member.name))?);
+    }
+    let holds = |id| data.iter().any(|state| cluster_of(state) == Some(id));
+    let marker = Marker::read(spec)?.filter(|marker| marker.cluster_id.is_none_or(holds));
+    if let Some(marker) = marker {
+        let has = |path| match spec.control_planes().next() {
+            Some(first) => stat::exists(spec.node(first).path(path)),
+            None => Ok(false),
+        };
+        return Ok(Some(Lost {
+            has_master: has(ADMIN_CONF)? && !has(KubeadmInit::UNFINISHED)?,
+            keeps_data: marker.cluster_id.is_none(),
+            marker: Some(marker),
+        }));
+    }
+    let has_masters = spec.control_planes().next().is_some();
+    for master in spec.control_planes() {
+        for path in [ADMIN_CONF, KUBELET_CONF]
+            .iter()
+            .chain(&KubeadmJoin::MANIFESTS)
+        {
+            if stat::exists(spec.node(master).path(path))? {
+                return Ok(None);
+            }
+        }
+    }
+    // Members that are still set up get their data by an ordinary restore.
+    let keeps_data = has_masters
+        && spec.topology == Topology::External
+        && data.iter().all(|state| cluster_of(state).is_some());
+    for member in spec.etcd_members() {
+        let is_set_up = read_setup(spec, member, &spec.node(member))?.is_some();
+        let is_ours = has_masters && spec.topology == Topology::External;
+        if is_set_up && !is_ours && Marker::read(spec)?.is_none_or(|it| it.is_serving) {
+            return Ok(None);
+        }
+    }
+    let is_empty = data.iter().all(|state| *state == DataDirState::Empty);
+    Ok((is_empty || keeps_data).then_some(Lost {
+        marker: None,
+        keeps_data,
+        has_master: false,
+    }))
+}
+
+pub(super) fn cluster_of(state: &DataDirState) -> Option<ClusterId> {
+    match state {
+        DataDirState::Member { cluster_id, .. } => Some(*cluster_id),
+        _ => None,
+    }
+}
+
+impl Marker {
+    fn location(spec: &Cluster) -> Option<(&MemberSpec, PathBuf)> {
+        match spec.control_planes().next() {
+            Some(master) => Some((master, ON_MASTER.into())),
+            None => {
+                let path = Path::new(HOST_STATE).join("rebuild.json");
+                Some((spec.etcd_members().next()?, path))
+            }
+        }
+    }
+
+    fn read(spec: &Cluster) -> Result<Option<Self>, FileError> {
+        let Some((member, path)) = Self::location(spec) else {
+            return Ok(None);
+        };
+        let bytes = spec.node(member).read(&path)?;
+        Ok(bytes.and_then(|bytes| Self::parse(&bytes)))
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let document: Value = serde_json::from_slice(bytes).ok()?;
+        Some(Self {
+            snapshot_sha256: document["snapshotSha256"].as_str()?.to_owned(),
+            first_revision: document["firstRevision"].as_i64()?,
+            cluster_id: serde_json::from_value(document["clusterId"].clone()).ok()?,
+            is_serving: document["serving"].as_bool()?,
+        })
+    }
+
+    fn text(&self) -> String {
+        let document = json!({
+            "snapshotSha256": self.snapshot_sha256,
+            "firstRevision": self.first_revision,
+            "clusterId": self.cluster_id,
+            "serving": self.is_serving,
+        });
+        format!("{document:#}\n")
+    }
+
+    /// Returns the step that writes it, unless the host has it.
+    pub(super) fn step(&self, spec: &Cluster) -> Result<Option<Step>, FileError> {
+        let Some((member, path)) = Self::location(spec) else {
+            return Ok(None);
+        };
+        write(spec, member, "the state of the rebuild", path, self.text())
+    }
+}
+
+/// Returns the step that gives a host a small record, unless it has that already.
+pub(super) fn write(
+    spec: &Cluster,
+    member: &MemberSpec,
+    what: &str,
+    path: PathBuf,
+    contents: String,
+) -> Result<Option<Step>, FileError> {
+    let present = spec.node(member).read(&path)?;
+    if present.as_deref() == Some(contents.as_bytes()) {
+        return Ok(None);
+    }
+    let write = WriteFile {
+        what: what.to_owned(),
+        path,
+        mode: 0o600,
+        contents,
+        expect: present
+            .as_deref()
+            .map_or(FileExpectation::Absent, FileExpectation::of),
+        starts: None,
+    };
+    Ok(Some(Step::new(&member.name, Action::WriteFile(write))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_marker_reads_back() {
+        for cluster_id in [None, Some(ClusterId(u64::MAX))] {
+            let marker = Marker {
+                snapshot_sha256: "ab".into(),
+                first_revision: i64::MAX,
+                cluster_id,
+                is_serving: false,
+            };
+            assert_eq!(Marker::parse(marker.text().as_bytes()), Some(marker));
+        }
+        assert_eq!(Marker::parse(b"{}"), None);
+    }
+}

@@ -1,0 +1,307 @@
+//! Chooses the hosts whose files go into a backup, and has each of them encrypt its own.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use etcdha_clients::etcd::MemberInfo;
+use etcdha_formats::snapshot::packing::Recipient;
+use etcdha_formats::snapshot::saved_files::{
+    FilePurpose, Origin, SavedFile, SavedFiles, SavedHost, is_plain_path,
+};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::Node;
+use etcdha_host::{HostPath, parallel_map, program, stat, transfer};
+use etcdha_inventory::EtcdSetup;
+use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::{MemberSpec, ServiceSpec, Sha256, bytes, hex};
+
+use super::host::{etcd_setup, of_master, of_member, pod_of, signer_in};
+use crate::Cluster;
+use crate::hosts::ca_location::ca_files;
+use crate::hosts::files::operator_node;
+use crate::hosts::identity;
+
+/// Where the files of a backup come from. Without a cluster, only this machine is read.
+#[derive(Clone, Debug, Default)]
+pub struct FileSources {
+    /// The cluster, and the path of its file.
+    pub cluster: Option<(Cluster, PathBuf)>,
+    /// An archive that was made when a schedule was installed. It supplies the files of the hosts
+    /// that the schedule can't read, such as the cluster file.
+    pub carried: Option<PathBuf>,
+}
+
+/// A host's files, and where each of them is read.
+struct Listed {
+    host: SavedHost,
+    sources: Vec<HostPath>,
+}
+
+impl Listed {
+    fn on(node: &Node, host: SavedHost) -> Self {
+        let sources = host.files.iter().map(|it| node.path(&it.path)).collect();
+        Self { host, sources }
+    }
+
+    /// A file that can't be read, or does not fit, is recorded as missing.
+    fn encrypt(mut self, recipients: &[String], space_left: &mut u64) -> SavedHost {
+        let files = std::mem::take(&mut self.host.files);
+        for (mut file, source) in files.into_iter().zip(&self.sources) {
+            let mut read = || {
+                // A tar header, the index and age's own header take space too.
+                let needed = stat::require(source)?.size.saturating_add(4096);
+                let Some(left) = space_left.checked_sub(needed) else {
+                    return Ok(None);
+                };
+                *space_left = left;
+                transfer::encrypted(source, recipients).map(Some)
+            };
+            let why = match read() {
+                Ok(Some(encrypted)) => {
+                    file.encrypted = encrypted;
+                    self.host.files.push(file);
+                    continue;
+                }
+                Ok(None) => format!("the files may have {} in all", bytes(MAX_CONTENTS)),
+                Err(FileError { source, .. }) => source.to_string(),
+            };
+            self.host.missing.push(format!("{source} ({why})"));
+        }
+        self.host
+    }
+}
+
+/// The most bytes of newly read files. It leaves as many for those that a schedule carries.
+const MAX_CONTENTS: u64 = SavedFiles::MAX_BYTES / 2 - (1 << 20);
+
+/// Collects the files of the cluster that has these members. What can't be read is recorded as
+/// missing. Without `members`, the hosts are taken to be the right ones.
+pub fn collect(
+    sources: &FileSources,
+    members: Option<&[MemberInfo]>,
+    recipients: &[Recipient],
+) -> SavedFiles {
+    let mut saved = sources
+        .carried
+        .as_deref()
+        .map(read_carried)
+        .unwrap_or_default();
+    let recipients: Vec<_> = recipients.iter().map(ToString::to_string).collect();
+    let mut space_left = MAX_CONTENTS;
+    for (origin, listed) in list(sources, members) {
+        let host = listed.encrypt(&recipients, &mut space_left);
+        saved.hosts.insert(origin, host);
+    }
+    let declared = sources.cluster.as_ref();
+    saved.has_masters |= saved.hosts.contains_key(&Origin::Master)
+        || declared.is_some_and(|(spec, _)| spec.control_planes().next().is_some());
+    saved
+}
+
+/// Returns the signers that the cluster uses today, as far as its hosts can be read.
+pub fn signers_in_use(sources: &FileSources) -> BTreeMap<String, String> {
+    let hosts = list(sources, None).into_values();
+    hosts.flat_map(|listed| listed.host.signers).collect()
+}
+
+/// Returns the signers and the names of the encryption keys. When one of them changes, the files of
+/// an earlier backup are not enough any more.
+pub fn keys_in_use(sources: &FileSources) -> BTreeMap<String, String> {
+    let mut keys = BTreeMap::new();
+    for (origin, Listed { host, .. }) in list(sources, None) {
+        if origin == Origin::Master {
+            keys.insert("encryption keys".to_owned(), host.encryption_keys.join(","));
+        }
+        keys.extend(host.signers);
+    }
+    keys
+}
+
+/// The files that the installation of a schedule leaves on each host, for [`FileSources::carried`].
+pub(crate) struct CarriedFiles {
+    listed: BTreeMap<Origin, Listed>,
+    recipients: Vec<String>,
+    has_masters: bool,
+    /// It changes with the files' contents, the recipients, and any signer of the cluster.
+    pub(crate) digest: String,
+}
+
+impl CarriedFiles {
+    /// Lists the files. A job that reads a master itself needs no copy of one: that would only be
+    /// outdated by each renewal and upgrade.
+    pub(crate) fn list(
+        sources: &FileSources,
+        recipients: &[Recipient],
+        reads_master: bool,
+    ) -> Self {
+        let mut listed = list(sources, None);
+        let recipients: Vec<_> = recipients.iter().map(ToString::to_string).collect();
+        let mut digest = Sha256::default();
+        digest.update(recipients.join(","));
+        for signer in listed.values().flat_map(|it| it.host.signers.values()) {
+            digest.update(signer);
+        }
+        if reads_master {
+            listed.remove(&Origin::Master);
+        }
+        for Listed { host, sources } in listed.values() {
+            // Strings and numbers always serialize.
+            digest.update(serde_json::to_vec(host).unwrap_or_default());
+            for source in sources {
+                // A file that can't be read is recorded as missing when it is encrypted.
+                digest.update(program::digest(source).ok().flatten().unwrap_or_default());
+            }
+        }
+        let mut declared = sources.cluster.iter();
+        Self {
+            listed,
+            recipients,
+            has_masters: declared.any(|(spec, _)| spec.control_planes().next().is_some()),
+            digest: hex(&digest.finish()),
+        }
+    }
+
+    /// Has each host encrypt its files.
+    pub(crate) fn encrypt(self) -> SavedFiles {
+        let mut space_left = MAX_CONTENTS;
+        let mut hosts = BTreeMap::new();
+        for (origin, listed) in self.listed {
+            hosts.insert(origin, listed.encrypt(&self.recipients, &mut space_left));
+        }
+        SavedFiles {
+            hosts,
+            has_masters: self.has_masters,
+        }
+    }
+}
+
+fn read_carried(path: &Path) -> SavedFiles {
+    let read = files::read(path).map_err(|error| error.source.to_string());
+    let parsed = read.and_then(|it| SavedFiles::parse(&it).map_err(|error| error.to_string()));
+    parsed.unwrap_or_else(|why| {
+        let host = SavedHost {
+            missing: vec![format!("{} ({why})", path.display())],
+            ..SavedHost::default()
+        };
+        SavedFiles {
+            hosts: [(Origin::Operator, host)].into(),
+            has_masters: false,
+        }
+    })
+}
+
+fn list(sources: &FileSources, members: Option<&[MemberInfo]>) -> BTreeMap<Origin, Listed> {
+    let (nodes, unit) = match &sources.cluster {
+        Some((spec, _)) => (own_nodes(spec), spec.etcd.service.unit.clone()),
+        None => (vec![operator_node()], ServiceSpec::default().unit),
+    };
+    let found = parallel_map(&nodes, |node| {
+        list_host(node, &unit, members).unwrap_or_else(|error| {
+            tracing::debug!(node = %node.name, %error, "its files are left out of the backup");
+            None
+        })
+    });
+    let mut found: Vec<_> = found.into_iter().flatten().collect();
+    // Of each kind, the first host that lacks the least is taken.
+    found.sort_by_key(|(_, it)| (it.host.missing.len(), it.host.etcd_ca.is_none()));
+    let mut chosen: BTreeMap<_, _> = found.into_iter().rev().collect();
+    if let Some((spec, path)) = &sources.cluster {
+        chosen.insert(Origin::Operator, of_operator(spec, path));
+    }
+    chosen
+}
+
+fn own_nodes(spec: &Cluster) -> Vec<Node> {
+    let node = |member: &MemberSpec| {
+        let is_right = identity::ensure(spec, [member]).is_ok();
+        is_right.then(|| spec.node(member))
+    };
+    let nodes = parallel_map(spec.all_but_workers(), node);
+    nodes.into_iter().flatten().collect()
+}
+
+/// Returns `None` for a host that has nothing to do with these members, so that a snapshot is never
+/// paired with the keys of another cluster.
+fn list_host(
+    node: &Node,
+    unit: &Path,
+    members: Option<&[MemberInfo]>,
+) -> Result<Option<(Origin, Listed)>, FileError> {
+    let is_listed = |matches: &dyn Fn(&MemberInfo) -> bool| {
+        members.is_none_or(|members| members.iter().any(matches))
+    };
+    let has_url = |list: &str, member: &MemberInfo| {
+        let mut urls = list.split(',');
+        urls.any(|url| member.client_urls.iter().any(|it| it.to_string() == url))
+    };
+    let is_member = |setup: &EtcdSetup| {
+        let urls = setup.value("advertise-client-urls").unwrap_or_default();
+        is_listed(&|member| has_url(urls, member) || setup.value("name") == Some(&member.name))
+    };
+    let setup = etcd_setup(node, unit)?.filter(is_member);
+    let apiserver = pod_of(node, Component::Apiserver)?.ok().filter(|pod| {
+        let servers = pod.flag("etcd-servers").unwrap_or_default();
+        setup.is_some() || is_listed(&|member| has_url(servers, member))
+    });
+    let (origin, host) = match (apiserver, setup) {
+        (Some(pod), setup) => (Origin::Master, of_master(node, &pod, setup.as_ref())?),
+        (None, Some(setup)) => (Origin::Etcd, of_member(node, &setup)?),
+        (None, None) => return Ok(None),
+    };
+    Ok(Some((origin, Listed::on(node, host))))
+}
+
+/// Lists the cluster file, the files below its directory that it names, and the CA that it names.
+fn of_operator(spec: &Cluster, cluster_file: &Path) -> Listed {
+    let mut listed = Listed {
+        host: SavedHost::default(),
+        sources: Vec::new(),
+    };
+    let mut add = |path: PathBuf, source: HostPath, purpose| {
+        if is_plain_path(&path) && listed.host.file(&path).is_none() {
+            listed.sources.push(source);
+            listed.host.files.push(SavedFile {
+                path,
+                mode: 0o600,
+                purpose,
+                encrypted: Vec::new(),
+            });
+        }
+    };
+    let name = SavedFiles::CLUSTER_FILE.into();
+    add(name, cluster_file.into(), FilePurpose::Model);
+    let directory = std::path::absolute(cluster_file).unwrap_or_default();
+    let directory = directory.parent().unwrap_or(&directory);
+    let store_ca = spec.backup.iter().flat_map(|backup| &backup.store.ca);
+    for path in spec
+        .kubeadm
+        .config
+        .iter()
+        .chain(&spec.addons)
+        .chain(store_ca)
+    {
+        if let Ok(absolute) = std::path::absolute(path)
+            && let Ok(inside) = absolute.strip_prefix(directory)
+            && absolute.is_file()
+        {
+            add(
+                Path::new("/").join(inside),
+                path.into(),
+                FilePurpose::Default,
+            );
+        }
+    }
+    let ca = ca_files(&spec.pki);
+    let [certificate, key] = [ca.cert, ca.key].map(|path| spec.hosts.resolve(&path));
+    let signer = signer_in(files::read(&certificate).ok().as_deref());
+    if let Some(signer) = signer.filter(|_| stat::is_file(&key).unwrap_or(false)) {
+        let names = ["/etcd-ca.crt", "/etcd-ca.key"].map(PathBuf::from);
+        for (name, source) in names.iter().zip([certificate, key]) {
+            add(name.clone(), source, FilePurpose::Model);
+        }
+        listed.host.etcd_ca = Some(names);
+        let name = SavedFiles::ETCD_SIGNER.to_owned();
+        listed.host.signers.insert(name, signer);
+    }
+    listed
+}

@@ -1,0 +1,238 @@
+//! Lists what a backup needs of one host. Nothing is encrypted here.
+
+use std::path::Path;
+
+use etcdha_formats::snapshot::saved_files::{
+    FilePurpose, SavedFile, SavedFiles, SavedHost, is_plain_path,
+};
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::{program, stat};
+use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::nodes::SharedFiles;
+use etcdha_manifest::EtcdService;
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
+use etcdha_pki::inspect::first_certificate;
+
+use crate::hosts::encryption::{self, FoundEncryption};
+use crate::hosts::pod_files::{add_pod, files_below};
+use crate::hosts::{etcd_service, kubelet};
+
+/// Where kubeadm writes the manifest of a stacked etcd.
+pub const ETCD_MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
+/// The kubelet's configuration, as kubeadm writes it.
+pub const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
+/// The settings of the kubelet that kubeadm keeps for each node, from 1.34 on.
+pub const KUBELET_INSTANCE_CONFIG: &str = "/var/lib/kubelet/instance-config.yaml";
+/// The flags that kubeadm gives the kubelet.
+pub const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+
+/// The files of a master's kubelet, including those in which packages let operators add flags.
+const KUBELET_FILES: [&str; 5] = [
+    KUBELET_CONFIG,
+    KUBELET_INSTANCE_CONFIG,
+    KUBELET_FLAGS,
+    "/etc/default/kubelet",
+    "/etc/sysconfig/kubelet",
+];
+
+/// The keys that all masters share, below kubeadm's directory for certificates: the name of each,
+/// its public file and its private file.
+const SIGNERS: [(&str, &str, &str); 3] = [
+    ("Kubernetes CA", "ca.crt", "ca.key"),
+    ("front proxy CA", "front-proxy-ca.crt", "front-proxy-ca.key"),
+    ("service account key", "sa.pub", "sa.key"),
+];
+
+/// The files that have been listed so far.
+struct Listing<'a> {
+    node: &'a Node,
+    host: SavedHost,
+}
+
+impl<'a> Listing<'a> {
+    fn new(node: &'a Node) -> Self {
+        Self {
+            node,
+            host: SavedHost::default(),
+        }
+    }
+
+    /// Adds a file unless it is listed already. Returns false if the host does not have it.
+    fn add(&mut self, path: &Path, purpose: FilePurpose) -> Result<bool, FileError> {
+        if self.host.file(path).is_some() {
+            return Ok(true);
+        }
+        if !is_plain_path(path) || !stat::is_file(self.node.path(path))? {
+            return Ok(false);
+        }
+        self.host.files.push(SavedFile {
+            path: path.to_owned(),
+            mode: stat::require(self.node.path(path))?.mode & 0o777,
+            purpose,
+            encrypted: Vec::new(),
+        });
+        Ok(true)
+    }
+
+    fn require(&mut self, path: &Path, purpose: FilePurpose) -> Result<(), FileError> {
+        if !self.add(path, purpose)? {
+            self.host.missing.push(path.display().to_string());
+        }
+        Ok(())
+    }
+
+    /// Adds the CA that a member trusts, and its key if that is beside it.
+    fn add_etcd_ca(&mut self, setup: &EtcdSetup) -> Result<(), FileError> {
+        self.host.uses_tls = setup.value("cert-file").is_some();
+        let Some(certificate) = setup.ca() else {
+            return Ok(());
+        };
+        self.add(certificate, FilePurpose::Model)?;
+        let stem = certificate.file_stem().unwrap_or_default().display();
+        // These are the names that kubeadm and cfssl give to a key.
+        for name in [format!("{stem}.key"), format!("{stem}-key.pem")] {
+            let key = certificate.with_file_name(name);
+            if self.add(&key, FilePurpose::Model)? {
+                self.host.etcd_ca = Some([certificate.to_owned(), key]);
+                let signer = signer_in(self.node.read(certificate)?.as_deref());
+                let signer = signer.map(|it| (SavedFiles::ETCD_SIGNER.to_owned(), it));
+                self.host.signers.extend(signer);
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Identifies a CA by its public key, so that it stays the same when its certificate is renewed.
+pub(super) fn signer_in(certificate: Option<&[u8]>) -> Option<String> {
+    let facts = first_certificate(certificate?).ok()?;
+    Some(hex(&Sha256::digest(&facts.public_key.key)))
+}
+
+/// Reads the etcd member of a host, which is kubeadm's pod or else the service with this unit.
+pub(crate) fn etcd_setup(node: &Node, unit: &Path) -> Result<Option<EtcdSetup>, FileError> {
+    if let Some(bytes) = node.read(Path::new(ETCD_MANIFEST))? {
+        let text = file_text(&bytes);
+        return Ok(EtcdSetup::of_manifest(ETCD_MANIFEST.into(), &text));
+    }
+    let found = etcd_service::find(node, unit)?;
+    Ok(found.map(|found| EtcdSetup::of_service(found.path, found.etcd)))
+}
+
+/// Lists the files of a host of etcd.
+pub(super) fn of_member(node: &Node, setup: &EtcdSetup) -> Result<SavedHost, FileError> {
+    let mut listing = Listing::new(node);
+    listing.host.name = setup.value("name").unwrap_or_default().to_owned();
+    listing.host.addresses = setup.peer_addresses();
+    listing.require(&setup.path, FilePurpose::Model)?;
+    for file in setup.service.iter().flat_map(EtcdService::files) {
+        listing.add(&file.path, FilePurpose::Model)?;
+    }
+    listing.add_etcd_ca(setup)?;
+    Ok(listing.host)
+}
+
+/// Reads the pod of a component. The error says what is wrong with its manifest.
+pub(super) fn pod_of(
+    node: &Node,
+    component: Component,
+) -> Result<Result<ComponentPod, String>, FileError> {
+    let path = component.manifest();
+    Ok(match node.read(Path::new(&path))? {
+        Some(bytes) => ComponentPod::parse(component, &bytes)
+            .map_err(|error| format!("a {path} that etcdha can read ({error})")),
+        None => Err(path),
+    })
+}
+
+/// Lists the files of a master. `stacked` is its own etcd member, if it has one.
+pub(super) fn of_master(
+    node: &Node,
+    apiserver: &ComponentPod,
+    stacked: Option<&EtcdSetup>,
+) -> Result<SavedHost, FileError> {
+    let mut listing = Listing::new(node);
+    let pki = apiserver.certificates_dir();
+    let pki = pki.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into());
+    let kubelet_name = kubelet::observe(node)?.node_name;
+    listing.host.name = kubelet_name.unwrap_or_else(|| node.name.to_string());
+    let advertised = apiserver.flag("advertise-address");
+    listing.host.addresses = Vec::from_iter(advertised.and_then(|text| text.parse().ok()));
+    let release = apiserver.images().next();
+    let release = release.and_then(KubernetesVersion::from_image);
+    listing.host.kubernetes_version = release.map(|it| it.to_string());
+    for (name, public, private) in SIGNERS {
+        let public = pki.join(public);
+        listing.require(&public, FilePurpose::Shared)?;
+        listing.require(&pki.join(private), FilePurpose::Shared)?;
+        let signer = match signer_in(node.read(&public)?.as_deref()) {
+            Some(signer) => Some(signer),
+            None => program::digest(node.path(&public))?,
+        };
+        let signer = signer.map(|signer| (name.to_owned(), signer));
+        listing.host.signers.extend(signer);
+    }
+    if let Some(setup) = stacked {
+        listing.require(&setup.path, FilePurpose::Model)?;
+        listing.add_etcd_ca(setup)?;
+    }
+    // The names in this certificate are those by which clients reach the API.
+    listing.add(&pki.join("apiserver.crt"), FilePurpose::Model)?;
+    for path in KUBELET_FILES {
+        listing.add(Path::new(path), FilePurpose::Model)?;
+    }
+    add_pods(&mut listing, &pki)?;
+    add_encryption(&mut listing)?;
+    Ok(listing.host)
+}
+
+fn add_pods(listing: &mut Listing<'_>, pki: &Path) -> Result<(), FileError> {
+    let (node, mut shared) = (listing.node, SharedFiles::default());
+    for component in Component::ALL {
+        match pod_of(node, component)? {
+            Ok(pod) => {
+                listing.add(Path::new(&component.manifest()), FilePurpose::Model)?;
+                add_pod(&mut shared, node, &pod, pki)?;
+            }
+            Err(lacking) => listing.host.missing.push(lacking),
+        }
+    }
+    for (path, digest) in &shared.files {
+        let purpose = match digest {
+            Some(_) => FilePurpose::Shared,
+            None => FilePurpose::Default,
+        };
+        listing.require(path, purpose)?;
+    }
+    // What is below /usr comes with the operating system.
+    let volumes = shared.volumes.iter();
+    for volume in volumes.filter(|it| it.is_read_only && !it.path.starts_with("/usr")) {
+        listing.add(&volume.path, FilePurpose::Default)?;
+        for path in files_below(node, &volume.path)? {
+            listing.add(&path, FilePurpose::Default)?;
+        }
+    }
+    listing.host.sockets = shared.sockets.into_iter().collect();
+    Ok(())
+}
+
+fn add_encryption(listing: &mut Listing<'_>) -> Result<(), FileError> {
+    let manifest = Component::Apiserver.manifest();
+    let manifest = listing.node.read(Path::new(&manifest))?.unwrap_or_default();
+    match encryption::find(listing.node, &file_text(&manifest))? {
+        FoundEncryption::None => {}
+        FoundEncryption::Config(path, config) => {
+            listing.require(&path, FilePurpose::Shared)?;
+            listing.host.encryption_keys = config.keys();
+        }
+        FoundEncryption::Missing(path) => listing.require(&path, FilePurpose::Shared)?,
+        FoundEncryption::Unknown(why) => {
+            let lacking = format!("the encryption configuration ({why})");
+            listing.host.missing.push(lacking);
+        }
+    }
+    Ok(())
+}

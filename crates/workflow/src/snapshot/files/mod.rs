@@ -1,0 +1,23 @@
+//! The files beside a snapshot, from which `restore` rebuilds a control plane: collecting them,
+//! reading them back, and judging whether they would be enough.
+//!
+//! Invariant: a file leaves its host only encrypted for the backup's recipients, and a host that
+//! can't be read never keeps the snapshot from being saved.
+
+mod collect;
+mod extract;
+mod host;
+mod open;
+mod pairs;
+mod place;
+
+pub(super) use collect::CarriedFiles;
+pub use collect::{FileSources, collect, keys_in_use, signers_in_use};
+pub use etcdha_formats::snapshot::{Survival, survival};
+pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
+pub(super) use host::etcd_setup;
+pub use host::{ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG};
+pub use open::{OpenedFile, OpenedFiles, open};
+pub use pairs::check_pairs;
+pub(super) use place::has_local_address;
+pub use place::is_elsewhere;

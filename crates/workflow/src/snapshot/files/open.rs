@@ -1,0 +1,151 @@
+//! Reads the archive beside a snapshot, and decrypts its files into memory.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use etcdha_clients::s3::S3Client;
+use etcdha_formats::snapshot::packing::decrypt;
+use etcdha_formats::snapshot::saved_files::{
+    FILES_SUFFIX, FilePurpose, Origin, SavedFiles, SavedHost,
+};
+use etcdha_host::{files, stat};
+use etcdha_model::{Sha256, SnapshotLocation, hex};
+use zeroize::Zeroizing;
+
+use crate::snapshot::source::{Source, SourceError, SourceRequest, identities};
+
+/// The files of a backup, in the clear.
+pub struct OpenedFiles {
+    /// The archive, as it is stored.
+    pub saved: SavedFiles,
+    contents: BTreeMap<(Origin, PathBuf), Zeroizing<Vec<u8>>>,
+}
+
+/// One of them.
+#[derive(Clone, Copy)]
+pub struct OpenedFile<'a> {
+    pub path: &'a Path,
+    pub mode: u32,
+    pub purpose: FilePurpose,
+    pub contents: &'a [u8],
+}
+
+impl fmt::Debug for OpenedFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenedFiles").finish_non_exhaustive()
+    }
+}
+
+impl OpenedFiles {
+    pub fn read(&self, origin: Origin, path: impl AsRef<Path>) -> Option<&[u8]> {
+        let contents = self.contents.get(&(origin, path.as_ref().to_owned()))?;
+        Some(contents)
+    }
+
+    /// The files of one host.
+    pub fn of(&self, origin: Origin) -> impl Iterator<Item = OpenedFile<'_>> {
+        let files = self.saved.host(origin).into_iter().flat_map(|it| &it.files);
+        files.filter_map(move |file| {
+            Some(OpenedFile {
+                path: &file.path,
+                mode: file.mode,
+                purpose: file.purpose,
+                contents: self.read(origin, &file.path)?,
+            })
+        })
+    }
+
+    /// The certificate and the key of etcd's CA.
+    pub fn etcd_ca(&self) -> Option<[&[u8]; 2]> {
+        let holder = self.saved.etcd_ca_holder()?;
+        let is_holder = |(_, host): &(&Origin, &SavedHost)| std::ptr::eq(*host, holder);
+        let (origin, _) = self.saved.hosts.iter().find(is_holder)?;
+        let [certificate, key] = holder.etcd_ca.as_ref()?;
+        Some([self.read(*origin, certificate)?, self.read(*origin, key)?])
+    }
+
+    pub fn cluster_file(&self) -> Option<&[u8]> {
+        self.read(Origin::Operator, SavedFiles::CLUSTER_FILE)
+    }
+}
+
+/// Opens the files that belong to a snapshot. Returns `None` if it was saved without them.
+///
+/// # Errors
+/// The archive is gone or damaged, or the identity does not decrypt it.
+pub async fn open(
+    request: &SourceRequest,
+    source: &Source,
+) -> Result<Option<OpenedFiles>, SourceError> {
+    let location = source.location.with_suffix(FILES_SUFFIX);
+    let recorded = source.record.as_ref().and_then(|it| it.files.as_ref());
+    let damaged = |why: String| SourceError::DamagedFiles {
+        location: location.clone(),
+        why,
+    };
+    let Some(archive) = fetch(request, &location).await? else {
+        return match recorded {
+            Some(_) => Err(damaged("it is not there".to_owned())),
+            None => Ok(None),
+        };
+    };
+    let found = hex(&Sha256::digest(&archive));
+    if let Some(recorded) = recorded.filter(|recorded| recorded.sha256 != found) {
+        return Err(SourceError::NotRecorded {
+            location,
+            found,
+            expected: recorded.sha256.clone(),
+        });
+    }
+    let saved = SavedFiles::parse(&archive).map_err(|error| damaged(error.to_string()))?;
+    let identities = request.identity.as_deref().map(identities).transpose()?;
+    let mut contents = BTreeMap::new();
+    for (origin, host) in &saved.hosts {
+        for file in &host.files {
+            let plain = decrypt(&file.encrypted, identities.as_ref());
+            let plain = plain.map_err(|source| SourceError::Decode {
+                location: location.clone(),
+                source,
+                recipients: Vec::new(),
+            })?;
+            contents.insert((*origin, file.path.clone()), Zeroizing::new(plain));
+        }
+    }
+    Ok(Some(OpenedFiles { saved, contents }))
+}
+
+async fn fetch(
+    request: &SourceRequest,
+    location: &SnapshotLocation,
+) -> Result<Option<Vec<u8>>, SourceError> {
+    let ensure_fits = |size: u64| {
+        if size <= SavedFiles::MAX_BYTES {
+            return Ok(());
+        }
+        Err(SourceError::DamagedFiles {
+            location: location.clone(),
+            why: format!("it has {size} bytes, which is more than etcdha ever writes"),
+        })
+    };
+    match location {
+        SnapshotLocation::Path(path) => {
+            ensure_fits(stat::at(path)?.map_or(0, |found| found.size))?;
+            Ok(files::read_optional(path)?)
+        }
+        SnapshotLocation::Object(object) => {
+            let store = request.store.as_ref();
+            let store = store.ok_or_else(|| SourceError::NoStore(object.clone()))?;
+            let client = S3Client::new(store, &object.bucket)?;
+            let Some(size) = client.size_of(&object.key).await? else {
+                return Ok(None);
+            };
+            ensure_fits(size)?;
+            let mut archive = Vec::new();
+            client
+                .fetch(&object.key, size, &mut archive, |_| {})
+                .await?;
+            Ok(Some(archive))
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! `etcdha restore` for a cluster that has lost all its masters.
+
+use std::ops::ControlFlow;
+use std::os::unix::fs::FileExt;
+
+use clap::Args;
+use etcdha_model::{MemberState, counted, hex};
+use etcdha_planner::examine::control_plane::ControlPlaneStatus;
+use etcdha_planner::findings::lines;
+use etcdha_workflow::apply::rebuild::{
+    self, Lost, NewHost, PlannedRebuild, RebuildFile, RebuildRequest, Reported,
+};
+use etcdha_workflow::config::file::ClusterFile;
+use etcdha_workflow::snapshot::source::Source;
+use etcdha_workflow::{Cluster, ObserveError, apply};
+use serde::Serialize;
+
+use super::request::absolute_location;
+use super::{CommonArgs, refused};
+use crate::cli::change::{
+    Change, Changed, Detail, Scope, ensure_unlocked, events_of_phases, is_reviewed, run_error,
+};
+use crate::cli::cluster_args::MemberFlag;
+use crate::cli::error::{CliError, Outcome};
+use crate::cli::exit_code::ExitCode;
+use crate::cli::output::json::v1;
+use crate::cli::output::{Output, Page, Report, Style, sanitize};
+use crate::cli::packages::PackagesArgs;
+use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
+use crate::cli::snapshot::source::{self, OpenError};
+use crate::cli::status::print_control_plane;
+use crate::cli::{cluster_source, etcd};
+
+/// The flags that only a rebuild has.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "If all masters are lost")]
+pub(super) struct RebuildArgs {
+    /// A bare host for etcd and, if that is stacked, the control plane; may be repeated. These
+    /// replace the members of the cluster file
+    #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ' ')]
+    member: Vec<MemberFlag>,
+
+    /// Checks of kubeadm whose errors are only warnings, comma-separated, such as NumCPU
+    #[arg(long, value_name = "CHECKS", value_delimiter = ',')]
+    ignore_preflight_errors: Vec<String>,
+
+    #[command(flatten)]
+    packages: PackagesArgs,
+}
+
+/// Rebuilds the cluster if its hosts are bare. Otherwise it returns the cluster, for an ordinary
+/// restore.
+pub(super) fn run(
+    args: &CommonArgs,
+    rebuilding: &RebuildArgs,
+    own: Option<ClusterFile>,
+    source: &Source,
+    session: &Session,
+    output: &Output,
+) -> Result<ControlFlow<ExitCode, Cluster>, CliError> {
+    let open_files = || source::open_files(&args.source, source).map_err(OpenError::into_cli_error);
+    // An ordinary restore must work even if the files beside the snapshot are damaged.
+    let mut backup = if own.is_none() { open_files()? } else { None };
+    let hosts: Vec<_> = rebuilding.member.iter().map(new_host).collect();
+    let file = RebuildFile::choose(own, backup.as_ref(), &hosts);
+    let file = file.map_err(cluster_source::file_error)?;
+    let file =
+        file.ok_or_else(|| cluster_source::no_file().detail("the backup has none either"))?;
+    let declared = cluster_source::connect(file.file.checked.spec.clone(), session);
+    let spec = without_lost(&declared, args);
+    let mut request =
+        crate::cli::apply::request_for(spec, &file.file.path, &args.etcd, args.wait, session)?;
+    let lost = rebuild::find(&request.spec)?;
+    let Some(lost) = lost.filter(|lost| is_wanted(lost, args, source, session)) else {
+        if hosts.is_empty() {
+            return Ok(ControlFlow::Continue(declared));
+        }
+        rebuild::ensure_reachable(&request.spec).map_err(CliError::refusal)?;
+        let error =
+            CliError::usage("--member names a host that has a control plane or etcd's data");
+        return Err(error.fix("run kubeadm reset there, or leave --member out"));
+    };
+    if backup.is_none() {
+        backup = open_files()?;
+    }
+    let backup = backup.ok_or_else(|| CliError::refusal(rebuild::no_files()))?;
+    request.packages = rebuilding.packages.open(output)?;
+    request
+        .ignored_checks
+        .clone_from(&rebuilding.ignore_preflight_errors);
+    request.is_reviewed = is_reviewed(args.change, output);
+    // Two members are better than none, and the report names the risk.
+    request.add.allow_two = true;
+    let request = RebuildRequest {
+        apply: request,
+        file,
+        lost,
+        snapshot: absolute_location(&source.location)?,
+        opened: source.file.clone(),
+        record: source.record.as_deref().cloned(),
+        backup,
+        skip_hash_check: args.skip_hash_check,
+        allow_newer: args.allow_newer,
+    };
+    let code = block_on(Box::pin(plan_and_apply(request, args, session, output)))??;
+    Ok(ControlFlow::Break(code))
+}
+
+fn new_host(flag: &MemberFlag) -> NewHost {
+    NewHost {
+        name: flag.name.clone(),
+        address: flag.address,
+        extra_addresses: flag.extra_addresses.clone(),
+    }
+}
+
+/// Returns the cluster in which the members of `--without` are absent, and are never logged in to.
+fn without_lost(declared: &Cluster, args: &CommonArgs) -> Cluster {
+    let mut spec = declared.clone();
+    let lost = spec
+        .members
+        .extract_if(.., |it| args.without.contains(&it.name));
+    let mut lost: Vec<_> = lost.collect();
+    for member in &mut lost {
+        (member.state, member.ssh, member.root) = (Some(MemberState::Absent), None, None);
+    }
+    spec.absent.append(&mut lost);
+    spec
+}
+
+/// A cluster that has been rebuilt is an ordinary one, unless the same command is repeated.
+fn is_wanted(lost: &Lost, args: &CommonArgs, source: &Source, session: &Session) -> bool {
+    let Some(rebuilt_from) = lost.rebuilt_from() else {
+        return true;
+    };
+    let interrupted = session.run.interrupted();
+    if let Some(receipt) = interrupted {
+        return receipt.plan.command == rebuild::COMMAND;
+    }
+    !args.replace_running && stated_digest(source).as_deref() == Some(rebuilt_from)
+}
+
+/// Returns the SHA-256 at the end of a snapshot.
+fn stated_digest(source: &Source) -> Option<String> {
+    let mut digest = [0; 32];
+    let start = source.file.metadata().ok()?.len().checked_sub(32)?;
+    source.file.read_exact_at(&mut digest, start).ok()?;
+    Some(hex(&digest))
+}
+
+async fn plan_and_apply(
+    request: RebuildRequest,
+    args: &CommonArgs,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let scope = Scope::cluster(&request.apply.spec)
+        .and("frontend")
+        .and("nodes");
+    ensure_unlocked(&session.run, &scope, args.change)?;
+    let snapshot = request.snapshot.display().to_string();
+    let checking = output.progress("checking the backup and the hosts");
+    let planned = Box::pin(rebuild::plan(request)).await;
+    if matches!(planned, Ok(_) | Err(ObserveError::Refused(_))) {
+        checking.done();
+    }
+    let planned: PlannedRebuild = planned.map_err(|error| match error {
+        ObserveError::Refused(refusal) => refused(refusal),
+        error => etcd::observe_error(error),
+    })?;
+    let (spec, first_revision) = (planned.spec.clone(), planned.first_revision);
+    let snapshot = (!planned.keeps_data).then_some(snapshot);
+    let change = Change {
+        plan: planned.plan.clone(),
+        args: args.change,
+        run: &session.run,
+        scope,
+    };
+    let detail = Detail::of(session);
+    let receipt = match change.confirm_phases(detail, output)? {
+        Some(Changed::Nothing) if !args.change.dry_run => None,
+        Some(_) => return Ok(ExitCode::Done),
+        None => {
+            let (active, guard) = change.begin(Some(Vec::new()), output)?;
+            let receipt = active.receipt().display().to_string();
+            let events = events_of_phases(output, &change.plan, detail);
+            let result = Box::pin(planned.apply(active, &*events)).await;
+            guard.disarm();
+            for warning in result.map_err(|error| run_error(error, &session.run))? {
+                output.warn(sanitize(&warning));
+            }
+            Some(receipt)
+        }
+    };
+    // The changes are complete, whatever else turns out to be wrong.
+    session.run.succeeded();
+    let mut report = RebuildReport {
+        name: spec.name.clone(),
+        snapshot,
+        first_revision,
+        receipt,
+        nodes: None,
+        control_plane: None,
+    };
+    if spec.control_planes().next().is_some() {
+        let access = etcd::access(&args.etcd, Some(&spec))?;
+        let waiting = output.progress("waiting for every node to renew its Lease");
+        let nodes = rebuild::wait_for_leases(&spec, first_revision, access.timeout).await;
+        report.nodes = Some(nodes.map_err(etcd::observe_error)?);
+        waiting.done();
+        let status = Box::pin(apply::verify(&spec, &access, &session.run, true)).await;
+        report.control_plane = status
+            .map_err(|error| etcd::cluster_error(&error))?
+            .control_plane;
+    }
+    output.emit(&report)?;
+    Ok(if report.problems().is_empty() {
+        ExitCode::Done
+    } else {
+        ExitCode::Problems
+    })
+}
+
+struct RebuildReport {
+    name: String,
+    /// `None` if etcd has kept its own data.
+    snapshot: Option<String>,
+    first_revision: i64,
+    /// `None` if there was nothing to do.
+    receipt: Option<String>,
+    /// `None` for an etcd without Kubernetes.
+    nodes: Option<Reported>,
+    control_plane: Option<ControlPlaneStatus>,
+}
+
+impl RebuildReport {
+    fn problems(&self) -> Vec<String> {
+        let silent = self.nodes.iter().flat_map(|nodes| &nodes.silent);
+        let silent = silent.map(|name| {
+            format!(
+                "the kubelet of {name} has not renewed its Lease, so Kubernetes will move its pods \
+                 in five minutes; fix: start that host, and run etcdha apply with {name} in the \
+                 cluster file"
+            )
+        });
+        let others = self.control_plane.iter().flat_map(|it| lines(&it.problems));
+        silent.chain(others).collect()
+    }
+}
+
+impl Report for RebuildReport {
+    const KIND: &'static str = "RebuildResult";
+
+    fn document(&self) -> impl Serialize {
+        let nodes = self.nodes.clone().unwrap_or_default();
+        v1::RebuildResult {
+            result: self.receipt.as_ref().map_or("unchanged", |_| "applied"),
+            snapshot: self.snapshot.clone(),
+            first_revision: self.first_revision,
+            reporting_nodes: nodes.renewed,
+            silent_nodes: nodes.silent,
+            problems: self.problems(),
+            receipt: self.receipt.clone(),
+        }
+    }
+
+    fn page(&self, page: &mut Page) {
+        if let Some(status) = &self.control_plane {
+            print_control_plane(page, status);
+        }
+        for problem in self.problems() {
+            page.remark(&Style::Warn.paint("warning:"), &sanitize(&problem));
+        }
+        let name = sanitize(&self.name);
+        page.line(match (&self.receipt, &self.snapshot) {
+            (None, _) => format!("Cluster {name} has been rebuilt from this backup already."),
+            (_, Some(_)) => format!("Cluster {name} is rebuilt from its backup."),
+            (_, None) => {
+                format!("The masters of cluster {name} are rebuilt, and etcd has kept its data.")
+            }
+        });
+        if let Some(nodes) = &self.nodes {
+            let all = counted(nodes.renewed + nodes.silent.len(), "node");
+            page.line(format!(
+                "The kubelet reports to it on {} of {all}.",
+                nodes.renewed
+            ));
+        }
+        page.hint("Next: make sure that it is backed up again: etcdha doctor");
+        if let Some(receipt) = &self.receipt {
+            page.hint(format!("Receipt: {receipt}"));
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! `restore` after all masters are lost, while a worker keeps its pod.
+
+use std::fs;
+
+use etcdha_testbed::wait;
+use serde_json::Value;
+
+use super::apply::{
+    ENCRYPTION, Fault, container_of, interrupt_every_step, read, reinstall, run_pod,
+    with_encryption,
+};
+use super::bare::{bare, edit};
+use crate::guide::{Guide, words};
+use crate::kubernetes::masters::{Masters, READY};
+use crate::support::json;
+
+const PAGE: &str = "emergency/all-masters-lost.md";
+const APISERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
+
+/// What must outlive the masters.
+struct Before {
+    container: String,
+    token: String,
+}
+
+/// Returns the page's command number `index`, for the backups of these tests.
+fn documented(index: usize) -> String {
+    let line = Guide::read(PAGE).commands("restore").remove(index);
+    line.replace("s3://etcd-backups/prod/", "backups/")
+}
+
+/// Returns the page's command for three other hosts, which here are m2, m3 and m4.
+fn onto_other_hosts(masters: &Masters) -> String {
+    let mut line = documented(1);
+    for (number, name) in (4..).zip(["m2", "m3", "m4"]) {
+        let address = masters.host(name).address();
+        line = line.replace(
+            &format!("m{number}=10.0.0.1{number}"),
+            &format!("{name}={address}"),
+        );
+    }
+    line.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn restore(masters: &Masters, command: &str) -> Value {
+    let arguments = [words(command), vec!["--yes", "-o", "json"]].concat();
+    let result = json(&masters.run_expecting(0, &arguments).stdout);
+    assert_eq!(result["silentNodes"], serde_json::json!([]), "{result}");
+    result
+}
+
+fn refused(masters: &Masters, code: i32, command: &str, text: &str) {
+    let arguments = [words(command), vec!["--yes"]].concat();
+    let output = masters.run_expecting(code, &arguments).stderr;
+    assert!(output.contains(text), "{output}");
+}
+
+/// Gives the cluster a pod, a Secret and a token that may read it, and saves a backup.
+fn back_up(masters: &Masters) -> Before {
+    for command in [
+        "create secret generic old --from-literal=a=b",
+        "create serviceaccount reader",
+        "create role reader --verb=get --resource=secrets",
+        "create rolebinding reader --role=reader --serviceaccount=default:reader",
+    ] {
+        masters.kubectl("m1").run(&words(command)).unwrap();
+    }
+    let token = masters.kubectl("m1").run(&["create", "token", "reader"]);
+    let before = Before {
+        container: run_pod(masters, "m1", "before"),
+        token: token.unwrap().stdout.trim().to_owned(),
+    };
+    let key = masters.run_expecting(0, &words("snapshot keygen backup.key -o json"));
+    let key = json(&key.stdout);
+    let save = format!(
+        "snapshot save backups/ -o json --recipient {}",
+        key["recipient"]
+    );
+    let saved = json(
+        &masters
+            .run_expecting(0, &words(&save.replace('"', "")))
+            .stdout,
+    );
+    assert_eq!(
+        saved["record"]["files"]["missing"],
+        serde_json::json!([]),
+        "{saved}"
+    );
+    let archive = format!("{}.files.tar", saved["path"].as_str().unwrap());
+    let name = archive.rsplit('/').next().unwrap();
+    let archive = fs::read(masters.file("backups").join(name)).unwrap();
+    assert!(!String::from_utf8_lossy(&archive).contains("PRIVATE KEY"));
+    before
+}
+
+/// A stock master without an endpoint, with a flag that kubeadm does not know of, and a worker.
+fn stock(names: &[&str]) -> (Masters, Before) {
+    let masters = with_encryption(names);
+    let m1 = masters.host("m1");
+    masters.join().worker(masters.host("w1")).unwrap();
+    masters.run_expecting(0, &["discover", &format!("admin@{}", m1.address())]);
+    let flag = "    - kube-apiserver\n    - --max-requests-inflight=444\n";
+    let manifest = read(m1, APISERVER).replacen("    - kube-apiserver\n", flag, 1);
+    m1.write(APISERVER, &manifest).unwrap();
+    wait::until("the edited apiserver", READY, || {
+        m1.check(&["pgrep", "-f", "max-requests-inflight=444"])?;
+        masters.kubectl("m1").is_ready()
+    })
+    .unwrap();
+    let before = back_up(&masters);
+    (masters, before)
+}
+
+/// Checks that the cluster has exactly these Nodes, and that it is the old one.
+fn is_back(masters: &Masters, before: &Before, nodes: &[&str]) {
+    let through = nodes[0];
+    let list = ["get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"];
+    let listed = masters.kubectl(through).run(&list).unwrap().stdout;
+    assert_eq!(listed, nodes.join(" "));
+    // The restored status would name the old container even if it had been stopped.
+    let id = before
+        .container
+        .trim_matches('"')
+        .rsplit('/')
+        .next()
+        .unwrap();
+    let tasks = masters
+        .host("w1")
+        .check(&["ctr", "-n=k8s.io", "tasks", "ls"]);
+    let tasks = tasks.unwrap().stdout;
+    assert!(
+        tasks
+            .lines()
+            .any(|it| it.starts_with(id) && it.contains("RUNNING")),
+        "{tasks}"
+    );
+    assert_eq!(
+        container_of(masters, through, "before").unwrap(),
+        before.container
+    );
+    let server = format!("--server=https://{}:6443", masters.host(through).address());
+    let token = format!("--token={}", before.token);
+    let get = "kubectl --kubeconfig=/dev/null --certificate-authority=/etc/kubernetes/pki/ca.crt \
+               get secret old -o jsonpath={.data.a}";
+    let get = [words(get), vec![&server, &token]].concat();
+    assert_eq!(masters.host(through).check(&get).unwrap().stdout, "Yg==");
+    run_pod(masters, through, "after");
+    masters.run_expecting(0, &["status"]);
+}
+
+#[test]
+fn a_single_master_comes_back_on_its_host_and_then_as_three_others() {
+    let (masters, before) = &stock(&["m1", "m2", "m3", "m4", "w1"]);
+    let m1 = masters.host("m1");
+    m1.power_off().unwrap();
+    reinstall(m1);
+    fs::remove_file(masters.file("etcdha.yaml")).unwrap();
+    masters.run_expecting(0, &words("snapshot keygen other.key"));
+    let wrong_key = documented(0).replace("backup.key", "other.key");
+    refused(masters, 1, &wrong_key, "encrypted to others");
+    masters.run_expecting(0, &words(&format!("{} --dry-run", documented(0))));
+    assert!(!m1.path("/etc/kubernetes/pki").exists() && !masters.file("etcdha.yaml").exists());
+
+    let first = restore(masters, &documented(0));
+    is_back(masters, before, &["m1", "w1"]);
+    assert_eq!(restore(masters, &documented(0))["result"], "unchanged");
+
+    let elsewhere = onto_other_hosts(masters);
+    refused(masters, 3, &elsewhere, "[old-master-serves]");
+    let lease = ["lease", "-n", "kube-node-lease", "w1"];
+    let lease = masters.kubectl("m1").get_json(&lease).unwrap();
+    let handed_out = lease["metadata"]["resourceVersion"].as_str().unwrap();
+    let handed_out: i64 = handed_out.parse().unwrap();
+    assert!(handed_out > first["firstRevision"].as_i64().unwrap());
+    m1.power_off().unwrap();
+    let second = restore(masters, &elsewhere);
+    assert!(second["firstRevision"].as_i64().unwrap() > handed_out + 1_000_000);
+    is_back(masters, before, &["m2", "m3", "m4", "w1"]);
+    for name in ["m2", "m3", "m4"] {
+        let host = masters.host(name);
+        assert!(
+            read(host, APISERVER).contains("--max-requests-inflight=444"),
+            "{name}"
+        );
+        assert!(host.path(ENCRYPTION).exists(), "{name}");
+    }
+    let applied = json(&masters.run_expecting(0, &["apply", "-o", "json"]).stdout);
+    assert_eq!(applied["result"], "unchanged", "{applied}");
+    assert_eq!(
+        applied["controlPlane"]["toleratesMasterFailure"], true,
+        "{applied}"
+    );
+}
+
+#[test]
+fn killed_in_every_step_the_same_command_finishes() {
+    let (masters, before) = &stock(&["m1", "m2", "m3", "m4", "w1"]);
+    masters.host("m1").power_off().unwrap();
+    fs::remove_file(masters.file("etcdha.yaml")).unwrap();
+    interrupt_every_step(masters, &onto_other_hosts(masters), Fault::Killed);
+    masters.wait_proven();
+    is_back(masters, before, &["m2", "m3", "m4", "w1"]);
+}
+
+#[test]
+fn with_an_external_etcd_the_masters_and_the_members_come_back() {
+    let masters = &bare(&["e1", "e2", "e3", "m1", "w1"]);
+    let members = ["e1", "e2", "e3"];
+    for name in members {
+        masters.install_etcd(name);
+        let add_user = ["useradd", "--system", "etcd"];
+        masters.host(name).check(&add_user).unwrap();
+    }
+    masters.run_expecting(0, &["apply", "--yes"]);
+    let before = &back_up(masters);
+    let lose_master = || {
+        masters.host("m1").power_off().unwrap();
+        reinstall(masters.host("m1"));
+    };
+    let lose_members = || {
+        let wipe = "systemctl disable --now etcd && rm -r /etc/etcd /etc/kubernetes/pki \
+                    /var/lib/etcd /var/lib/etcdha /etc/systemd/system/etcd.service";
+        for name in members {
+            masters.host(name).check(&["sh", "-c", wipe]).unwrap();
+        }
+    };
+    let later = ["configmap", "later"];
+    masters
+        .kubectl("m1")
+        .run(&words("create configmap later"))
+        .unwrap();
+
+    lose_master();
+    assert_eq!(restore(masters, &documented(0))["snapshot"], Value::Null);
+    masters.kubectl("m1").get_json(&later).unwrap();
+
+    lose_master();
+    lose_members();
+    restore(masters, &documented(0));
+    assert!(masters.kubectl("m1").get_json(&later).is_err());
+    is_back(masters, before, &["m1", "w1"]);
+
+    // Without the masters in the file, it is an etcd without Kubernetes.
+    masters.host("m1").power_off().unwrap();
+    lose_members();
+    edit(masters, "etcdha.yaml", "- {name: m1", "# - {name: m1");
+    edit(masters, "etcdha.yaml", "- {name: w1", "# - {name: w1");
+    let result = restore(masters, &documented(0));
+    let saved = json(
+        &masters
+            .run_expecting(0, &words("snapshot save again/ -o json"))
+            .stdout,
+    );
+    assert_eq!(
+        saved["record"]["revision"], result["firstRevision"],
+        "{saved}"
+    );
+    assert_eq!(
+        saved["record"]["equalTo"].as_array().unwrap().len(),
+        3,
+        "{saved}"
+    );
+}
