@@ -47,6 +47,10 @@ pub struct ControlPlaneFacts {
     /// The nodes on which a proxy that `apply` has installed does not run, each with these units.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped_proxies: Vec<(NodeName, Vec<String>)>,
+    /// The absent masters that have no Node any more, and whose apiservers still answer with a
+    /// certificate of this cluster's CA.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub returned_masters: Vec<NodeName>,
     /// What the probes through the API have shown; `None` if it could not be read.
     pub behaviour: Option<Behaviour>,
     /// What could not be read, one line each.

@@ -190,16 +190,33 @@ fn a_single_master_comes_back_on_its_host_and_then_as_three_others() {
         applied["controlPlane"]["toleratesMasterFailure"], true,
         "{applied}"
     );
+
+    m1.power_on().unwrap();
+    wait::until("the old master to serve", READY, || {
+        masters.kubectl("m1").is_ready()
+    })
+    .unwrap();
+    let status = masters.run_expecting(5, &["status"]).stdout;
+    assert!(status.contains("m1 has left the cluster"), "{status}");
+    run_pod(masters, "m2", "beside-the-old-master");
+    masters.run_expecting(0, &["apply", "--yes"]);
+    assert!(!m1.path(APISERVER).exists());
+    is_back(masters, before, &["m2", "m3", "m4", "w1"]);
 }
 
 #[test]
 fn killed_in_every_step_the_same_command_finishes() {
-    let (masters, before) = &stock(&["m1", "m2", "m3", "m4", "w1"]);
+    // Further masters would only add steps of `apply`, which has such a test of its own.
+    let (masters, before) = &stock(&["m1", "m2", "w1"]);
     masters.host("m1").power_off().unwrap();
     fs::remove_file(masters.file("etcdha.yaml")).unwrap();
-    interrupt_every_step(masters, &onto_other_hosts(masters), Fault::Killed);
-    masters.wait_proven();
-    is_back(masters, before, &["m2", "m3", "m4", "w1"]);
+    let command = format!(
+        "{} --member m2={}",
+        documented(0),
+        masters.host("m2").address()
+    );
+    interrupt_every_step(masters, &command, Fault::Killed);
+    is_back(masters, before, &["m2", "w1"]);
 }
 
 #[test]

@@ -198,6 +198,8 @@ finding_ids! {
     ApiserverOutdated "apiserver-outdated" Kubernetes Warning;
     /// An apiserver sends its requests to a second etcd cluster.
     ApiserverUsesSecondCluster "apiserver-uses-second-cluster" Kubernetes Critical;
+    /// A master that has left the cluster still serves, with data that may be outdated.
+    FormerMasterServes "former-master-serves" Kubernetes Critical;
     /// An apiserver serves a certificate that has expired.
     ApiserverCertificateExpired "apiserver-certificate-expired" Kubernetes Critical;
     /// An apiserver serves a certificate that expires within 30 days.

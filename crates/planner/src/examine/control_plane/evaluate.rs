@@ -81,6 +81,7 @@ pub fn evaluate(
         status: ControlPlaneStatus::default(),
     };
     evaluation.expiry();
+    evaluation.returned_masters();
     evaluation.proxies();
     if let [only] = facts.masters.as_slice() {
         let message = format!("{} runs the only apiserver", only.name);
@@ -165,6 +166,17 @@ impl Evaluation<'_> {
         let fix = "add each under members:, with its address, ssh: and roles: [worker]";
         let finding = Finding::new(FindingId::NodeNotInFile, message).with_danger(danger);
         self.status.notes.push(finding.with_fix(fix));
+    }
+
+    fn returned_masters(&mut self) {
+        for name in &self.facts.returned_masters {
+            let message = format!(
+                "{name} has left the cluster, but its apiserver serves, and the nodes would trust it"
+            );
+            let fix = format!("switch {name} off, or reset it: etcdha apply");
+            let finding = Finding::new(FindingId::FormerMasterServes, message);
+            self.status.problems.push(finding.with_fix(fix));
+        }
     }
 
     fn proxies(&mut self) {

@@ -460,3 +460,10 @@ fn a_stopped_proxy_is_a_problem_also_with_a_single_master() {
         assert_eq!(problem.message, expected);
     }
 }
+
+#[test]
+fn a_master_that_serves_after_it_has_left_is_a_problem() {
+    let status = changed(|case| case.facts.returned_masters = vec!["m9".parse().unwrap()]);
+    let ids = Vec::from_iter(status.problems.iter().map(|it| it.id.to_string()));
+    assert_eq!(ids, ["former-master-serves"]);
+}

@@ -24,7 +24,7 @@ use etcdha_inventory::control_plane::{
 use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, MANIFEST_DIR, Part};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
-use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec};
+use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_pki::inspect::{CertificateFacts, covers};
 use futures_util::future::{join_all, try_join_all};
 use jiff::Timestamp;
@@ -129,10 +129,42 @@ async fn observe(
             lacks: lacking.cloned().collect(),
         })
     });
-    for (master, certificate) in facts.masters.iter_mut().zip(join_all(certificates).await) {
+    let (certificates, returned) = tokio::join!(
+        join_all(certificates),
+        returned_masters(spec, &objects.nodes, timeout)
+    );
+    for (master, certificate) in facts.masters.iter_mut().zip(certificates) {
         master.certificate = certificate;
     }
+    facts.returned_masters = returned;
     Some(facts)
+}
+
+/// Finds the absent masters that serve although they have left the cluster, as one does that comes
+/// back after a rebuild. Their addresses may be another cluster's by now, so the CA must be ours.
+async fn returned_masters(
+    spec: &Cluster,
+    nodes: &[ListedNode],
+    timeout: Duration,
+) -> Vec<NodeName> {
+    let has_left = |member: &&MemberSpec| {
+        let is_listed = nodes.iter().any(|node| is_node_of(member, node));
+        !member.is_worker() && !nodes.is_empty() && !is_listed
+    };
+    // Most of these hosts are off for good, and must not slow down every report.
+    let brief = timeout.min(Duration::from_secs(1));
+    let answers = spec.absent.iter().filter(has_left).map(async |member| {
+        let theirs = serving_certificate(spec, member, brief).await?;
+        let issuer = theirs.extensions.authority_key_id?;
+        for master in spec.control_planes() {
+            if let Some(ours) = serving_certificate(spec, master, timeout).await {
+                let is_same_ca = ours.extensions.authority_key_id == Some(issuer);
+                return is_same_ca.then(|| member.name.clone());
+            }
+        }
+        None
+    });
+    join_all(answers).await.into_iter().flatten().collect()
 }
 
 /// Describes a master, still without its certificate.
