@@ -210,6 +210,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
         "snapshot save",
         Passes("snapshot save new.db --endpoints URL --timeout 1s"),
     ),
+    ("snapshot schedule follow", Local),
     (
         "snapshot schedule install",
         Refuses(&["snapshot schedule install --as systemd backups --nodes m2 --yes"]),
