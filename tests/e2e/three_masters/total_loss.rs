@@ -199,8 +199,9 @@ fn a_single_master_comes_back_on_its_host_and_then_as_three_others() {
     let status = masters.run_expecting(5, &["status"]).stdout;
     assert!(status.contains("m1 has left the cluster"), "{status}");
     run_pod(masters, "m2", "beside-the-old-master");
+    refused(masters, 3, "apply", "[two-clusters]");
+    m1.check(&["kubeadm", "reset", "--force"]).unwrap();
     masters.run_expecting(0, &["apply", "--yes"]);
-    assert!(!m1.path(APISERVER).exists());
     is_back(masters, before, &["m2", "m3", "m4", "w1"]);
 }
 

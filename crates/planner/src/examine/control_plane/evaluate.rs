@@ -173,7 +173,8 @@ impl Evaluation<'_> {
             let message = format!(
                 "{name} has left the cluster, but its apiserver serves, and the nodes would trust it"
             );
-            let fix = format!("switch {name} off, or reset it: etcdha apply");
+            let fix =
+                format!("switch {name} off; or, to delete its data, on {name}: kubeadm reset");
             let finding = Finding::new(FindingId::FormerMasterServes, message);
             self.status.problems.push(finding.with_fix(fix));
         }

@@ -134,7 +134,7 @@ fn with_hosts(mut spec: ClusterSpec, hosts: &[NewHost]) -> Option<ClusterSpec> {
         hosts.any(|host| host.name == member.name || host.address == member.address)
     };
     spec.absent.retain(|member| !is_reused(member));
-    // With these entries, `apply` resets an old master that comes back.
+    // With these entries, `status` notices an old master that comes back.
     let gone = old.iter().filter(|member| !is_reused(member));
     spec.absent.extend(gone.map(|member| MemberSpec {
         state: Some(MemberState::Absent),
