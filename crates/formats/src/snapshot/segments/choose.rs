@@ -61,10 +61,17 @@ pub struct Choice<'p, 'a> {
 
 impl<'p> Choice<'p, '_> {
     /// The snapshots to start from, the best first. There is at least one.
+    ///
+    /// A snapshot from after the time that was asked for may have the same revision, and yet other
+    /// users. The period's first one is from that second at the latest.
     pub fn bases(&self) -> Vec<&'p Base> {
-        let bases = self.period.bases.iter().rev();
-        let bases = bases.filter(|base| base.moment.revision <= self.stop.revision);
-        bases.collect()
+        let Stop { revision, time } = self.stop;
+        let bases = self.period.bases.iter().enumerate().rev();
+        let bases = bases.filter(|(place, Base { moment, .. })| {
+            let is_in_time = *place == 0 || time.is_none_or(|time| moment.time <= time);
+            moment.revision <= revision && is_in_time
+        });
+        bases.map(|(_, base)| base).collect()
     }
 }
 
