@@ -126,6 +126,22 @@ fn a_damaged_segment_is_reported_unless_another_follower_has_its_revisions() {
 }
 
 #[test]
+fn a_drill_of_the_directory_takes_the_latest_moment_and_finds_a_damaged_segment() {
+    let (sandbox, segments) = backup();
+    let (etcd, script) = (
+        sandbox.path().join("etcd"),
+        "#!/bin/sh\necho etcd Version: 3.5.16\n",
+    );
+    etcdha_host::files::write_atomic(etcd, script.as_bytes(), 0o755).unwrap();
+    let drill = "snapshot drill b --etcd-binary ./etcd --scratch . --dry-run";
+    let plan = expect(0, sandbox.run(drill));
+    assert!(plan.stdout.contains("revision 76"), "{}", plan.all());
+    put(&sandbox, &segments[1], b"damaged");
+    let run = expect(5, sandbox.run(drill));
+    assert!(run.stderr.contains(&segments[1]), "{}", run.all());
+}
+
+#[test]
 fn a_missing_segment_is_a_gap_that_is_listed_and_never_bridged() {
     let (sandbox, segments) = backup();
     fs::remove_file(sandbox.path().join(&segments[1])).unwrap();

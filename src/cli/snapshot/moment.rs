@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::list::time;
 use super::source::{OpenError, open_at, source_error};
 use crate::cli::error::CliError;
+use crate::cli::output::json::v1;
 use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 
@@ -53,6 +54,15 @@ pub(super) fn open(
     }
     let none = || CliError::failed(format!("{} holds no snapshot", request.location)).into();
     Err(first_error.unwrap_or_else(none))
+}
+
+/// Returns the JSON of the moment that `source` has, if it is from a continuous backup.
+pub(super) fn document(source: &Source) -> Option<v1::ChosenMoment> {
+    source.moment.map(|chosen| v1::ChosenMoment {
+        revision: chosen.moment.revision,
+        time: chosen.moment.time.to_string(),
+        proven_revision: chosen.proven,
+    })
 }
 
 enum Failure {

@@ -65,9 +65,21 @@ impl Fixture {
         cluster: &[&str],
         more: &[&str],
     ) -> Server {
+        let etcd = Binaries::find().etcd(release).unwrap();
+        self.start_program(name, &etcd, data, cluster, more)
+    }
+
+    /// Like [`Fixture::start`], with the path of an etcd.
+    pub(super) fn start_program(
+        &self,
+        name: &str,
+        etcd: &Path,
+        data: &Path,
+        cluster: &[&str],
+        more: &[&str],
+    ) -> Server {
         let host = self.host(name);
         let address = host.address();
-        let etcd = Binaries::find().etcd(release).unwrap();
         let pki = self.pki.dir().join("etcd");
         let file = |flag: &str, file: &str| format!("--{flag}={}", pki.join(file).display());
         let mut argv = vec![

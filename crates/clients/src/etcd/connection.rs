@@ -24,7 +24,7 @@ const TOKEN_TIMEOUT: Duration = Duration::from_secs(1);
 const TOKEN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A member's error for an unknown token (`api/v3rpc/rpctypes/error.go`).
-const UNKNOWN_TOKEN: &str = "invalid auth token";
+pub(super) const UNKNOWN_TOKEN: &str = "invalid auth token";
 
 /// A live connection to one endpoint.
 #[derive(Clone)]
@@ -173,7 +173,7 @@ impl Connection {
         }
     }
 
-    fn timed_out(&self, call: &'static str, timeout: Duration) -> ClusterError {
+    pub(super) fn timed_out(&self, call: &'static str, timeout: Duration) -> ClusterError {
         ClusterError::Timeout {
             endpoint: self.endpoint.clone(),
             call,

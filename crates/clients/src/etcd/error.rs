@@ -2,6 +2,7 @@
 
 use etcdha_model::{ClientUrl, ClusterId};
 
+use super::connection::UNKNOWN_TOKEN;
 use super::rejection::Rejection;
 use super::token;
 
@@ -121,6 +122,14 @@ impl ClusterError {
     pub(super) fn is_denial(&self) -> bool {
         self.server_message().is_some_and(|message| {
             Rejection::is_denial(message) || message.contains(token::NO_TOKEN_PREFIX)
+        })
+    }
+
+    /// Returns true if the connection's token has expired, or is older than a change of the users.
+    /// A new connection gets a new one.
+    pub fn is_stale_token(&self) -> bool {
+        self.server_message().is_some_and(|message| {
+            message.contains(UNKNOWN_TOKEN) || message.contains("revision of auth store is old")
         })
     }
 

@@ -59,6 +59,17 @@ impl Connection {
         }
     }
 
+    /// Like [`Connection::hash_kv`], but returns `None` if the revision is gone.
+    pub async fn hash_kv_unless_compacted(
+        &self,
+        revision: Revision,
+    ) -> Result<Option<(u32, i64)>, ClusterError> {
+        match self.hash_kv(revision).await {
+            Err(error) if is_compacted(&error) => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
     fn hashing_timeout(&self, db_size: u64) -> Duration {
         let reading = Duration::from_secs(db_size / MIN_BYTES_PER_SECOND);
         self.timeout.saturating_add(reading)

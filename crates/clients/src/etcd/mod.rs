@@ -31,6 +31,7 @@ mod v2_api;
 mod versions;
 mod view;
 mod watch;
+mod watch_stream;
 
 pub use access::{ClusterAccess, Credentials, TlsMaterial};
 pub use agreement::{EntryFlaw, Evidence, Voters};
@@ -51,4 +52,5 @@ pub use split::OtherCluster;
 pub use v2_api::{V2Contents, v2_contents};
 pub use versions::Versions;
 pub use view::{Alarm, ClusterView, MemberView, NOSPACE};
-pub use watch::{Watch, Watched};
+pub use watch::Watch;
+pub use watch_stream::Watched;

@@ -3,22 +3,26 @@
 //! The client library would decode each key and value, and a backup needs them byte for byte. So the
 //! messages are written out here. Field numbers: etcd's `api/etcdserverpb/rpc.proto`.
 
+use etcd_client::GetOptions;
 use etcdha_model::Revision;
+use http_body_util::{BodyExt as _, Full};
+use prost::Message as _;
+use tonic::body::Body;
 use tonic::client::Grpc;
+use tonic::codegen::Bytes;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::codegen::tokio_stream::{self, StreamExt as _};
-use tonic::metadata::MetadataValue;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::codegen::http::{self, Version};
+use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
+use tower::ServiceExt as _;
 
 use super::channel::AuthChannel;
 use super::connection::Connection;
 use super::error::ClusterError;
+use super::hash_kv::is_compacted;
+use super::watch_stream::{Decoder, Watched};
 
 const CALL: &str = "Watch";
-
-/// This is etcd's own limit. A member that catches up sends a thousand revisions in one message.
-const MAX_MESSAGE_BYTES: usize = i32::MAX as usize;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct WatchRequest {
@@ -37,27 +41,6 @@ struct CreateRequest {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct WatchResponse {
-    #[prost(bool, tag = "4")]
-    canceled: bool,
-    #[prost(int64, tag = "5")]
-    compact_revision: i64,
-    #[prost(string, tag = "6")]
-    cancel_reason: String,
-    #[prost(message, repeated, tag = "11")]
-    events: Vec<Event>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Event {
-    /// This is an enum of two values: 0 for a put, and 1 for a delete.
-    #[prost(bool, tag = "1")]
-    is_delete: bool,
-    #[prost(bytes = "vec", tag = "2")]
-    key_value: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
 struct AuthStatusRequest {}
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -71,22 +54,36 @@ struct AuthStatusResponse {
 /// A watch of all keys.
 pub struct Watch<'a> {
     connection: &'a Connection,
-    stream: Streaming<WatchResponse>,
+    body: Body,
+    decoder: Decoder,
 }
 
-/// What a watch delivers.
-pub enum Watched {
-    /// The events of whole revisions. Each is an `mvccpb.KeyValue`, with `true` for a delete.
-    Events(Vec<(bool, Vec<u8>)>),
-    /// The next revision is gone: the member has compacted up to this one.
-    Compacted(i64),
-}
-
-async fn ready(channel: AuthChannel) -> Result<Grpc<AuthChannel>, Status> {
-    let mut grpc = Grpc::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let ready = grpc.ready().await;
-    ready.map_err(|error| Status::unavailable(error.to_string()))?;
-    Ok(grpc)
+/// Sends the only request of a watch, and returns the stream of its responses. A member goes on
+/// after the end of the requests, and the watch ends when the stream is dropped.
+async fn begin(channel: AuthChannel, from: Revision) -> Result<Body, Status> {
+    let create = Some(CreateRequest {
+        key: vec![0],
+        range_end: vec![0],
+        start_revision: from.0,
+    });
+    let message = WatchRequest { create }.encode_to_vec();
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
+    let framed = [&[0], &length.to_be_bytes()[..], &message].concat();
+    let request = http::Request::post("/etcdserverpb.Watch/Watch")
+        .version(Version::HTTP_2)
+        .header("content-type", "application/grpc")
+        .header("te", "trailers")
+        // Without this, a member that has lost its quorum stays silent.
+        .header("hasleader", "true")
+        .body(Body::new(Full::new(Bytes::from(framed))));
+    let request = request.map_err(|error| Status::internal(error.to_string()))?;
+    let response = channel.oneshot(request).await;
+    let response = response.map_err(Status::from_error)?;
+    match Status::from_header_map(response.headers()) {
+        Some(status) => Err(status),
+        None if response.status().is_success() => Ok(response.into_body()),
+        None => Err(Status::unavailable(response.status().to_string())),
+    }
 }
 
 impl Connection {
@@ -95,27 +92,39 @@ impl Connection {
     ///
     /// # Errors
     /// The call is refused or not answered in time.
-    pub async fn watch_all(&self, from: Revision) -> Result<Watch<'_>, ClusterError> {
-        let create = Some(CreateRequest {
-            key: vec![0],
-            range_end: vec![0],
-            start_revision: from.0,
-        });
-        let requests = tokio_stream::once(WatchRequest { create }).chain(tokio_stream::pending());
-        let mut request = Request::new(requests);
-        // Without this, a member that has lost its quorum stays silent.
-        let required = MetadataValue::from_static("true");
-        request.metadata_mut().insert("hasleader", required);
-        let call = async {
-            let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
-            let codec = ProstCodec::<WatchRequest, WatchResponse>::default();
-            let mut grpc = ready(self.channel.clone()).await?;
-            Ok::<_, etcd_client::Error>(grpc.streaming(request, path, codec).await?)
-        };
+    pub async fn watch_all(
+        &self,
+        from: Revision,
+        max_revision_bytes: usize,
+    ) -> Result<Watch<'_>, ClusterError> {
+        let call = async { Ok::<_, etcd_client::Error>(begin(self.channel.clone(), from).await?) };
         Ok(Watch {
             connection: self,
-            stream: self.call(CALL, call).await?.into_inner(),
+            body: self.call(CALL, call).await?,
+            decoder: Decoder::new(max_revision_bytes),
         })
+    }
+
+    /// Returns the revision up to which the member has compacted, without making it read its data.
+    pub async fn compaction_revision(&self) -> Result<Option<i64>, ClusterError> {
+        // Only a watch names that revision. It is refused at once if its start is compacted, and
+        // would otherwise read the whole history.
+        let mut client = self.client.kv_client();
+        let options = GetOptions::new().with_revision(1).with_serializable();
+        match self
+            .call("Range", client.get("health", Some(options)))
+            .await
+        {
+            Err(error) if is_compacted(&error) => {}
+            answer => return answer.map(|_| None),
+        }
+        let mut watch = self.watch_all(Revision(1), 0).await?;
+        match tokio::time::timeout(self.timeout, watch.receive()).await {
+            Ok(Ok(Watched::Compacted(revision))) => Ok(Some(revision)),
+            Ok(Ok(_)) => Err(self.incomplete(CALL, "the revision of the compaction")),
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(self.timed_out(CALL, self.timeout)),
+        }
     }
 
     /// Returns the TTL that a lease was granted with, or 0 if it is gone
@@ -134,7 +143,9 @@ impl Connection {
         let call = async {
             let path = PathAndQuery::from_static("/etcdserverpb.Auth/AuthStatus");
             let codec = ProstCodec::<AuthStatusRequest, AuthStatusResponse>::default();
-            let mut grpc = ready(self.channel.clone()).await?;
+            let mut grpc = Grpc::new(self.channel.clone());
+            let ready = grpc.ready().await;
+            ready.map_err(|error| Status::unavailable(error.to_string()))?;
             let request = Request::new(AuthStatusRequest {});
             Ok::<_, etcd_client::Error>(grpc.unary(request, path, codec).await?)
         };
@@ -149,24 +160,26 @@ impl Watch<'_> {
     /// # Errors
     /// The connection broke, or the member ended the watch.
     pub async fn receive(&mut self) -> Result<Watched, ClusterError> {
+        match self.next().await {
+            Ok(watched) => Ok(watched),
+            Err(status) => Err(self.connection.status_error(CALL, &status).await),
+        }
+    }
+
+    async fn next(&mut self) -> Result<Watched, Status> {
+        let ended = || Status::unavailable("the member has ended the watch");
         loop {
-            let status = match self.stream.message().await {
-                Ok(Some(response)) if response.compact_revision > 0 => {
-                    return Ok(Watched::Compacted(response.compact_revision));
-                }
-                Ok(Some(response)) if response.canceled => {
-                    Status::new(Code::Aborted, response.cancel_reason)
-                }
-                Ok(Some(response)) if response.events.is_empty() => continue,
-                Ok(Some(response)) => {
-                    let events = response.events.into_iter();
-                    let events = events.map(|event| (event.is_delete, event.key_value));
-                    return Ok(Watched::Events(events.collect()));
-                }
-                Ok(None) => Status::unavailable("the member has ended the watch"),
-                Err(status) => status,
-            };
-            return Err(self.connection.status_error(CALL, &status).await);
+            if let Some(decoded) = self.decoder.decoded.pop_front() {
+                return decoded;
+            }
+            let frame = self.body.frame().await.ok_or_else(ended)??;
+            if let Some(bytes) = frame.data_ref() {
+                self.decoder.feed(bytes)?;
+            } else {
+                let status = frame.trailers_ref().and_then(Status::from_header_map);
+                let status = status.filter(|it| !it.message().is_empty());
+                return Err(status.unwrap_or_else(ended));
+            }
         }
     }
 }

@@ -54,7 +54,15 @@ pub struct Source {
     pub record: Option<Box<SnapshotRecord>>,
     /// The moment that was chosen from a continuous backup. `file` then has that moment, and the
     /// other fields describe the snapshot that it was built from.
-    pub moment: Option<Moment>,
+    pub moment: Option<ChosenMoment>,
+}
+
+/// A moment of a continuous backup that has been built.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChosenMoment {
+    pub moment: Moment,
+    /// The revision up to which it matches a HashKV of the cluster, if one was recorded.
+    pub proven: Option<i64>,
 }
 
 /// Why a snapshot can't be opened.

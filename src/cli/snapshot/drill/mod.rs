@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_formats::snapshot::segments::At;
 use etcdha_model::{SnapshotLocation, parse_duration};
 use etcdha_workflow::snapshot;
 use etcdha_workflow::snapshot::drill::{
@@ -14,15 +15,16 @@ use etcdha_workflow::snapshot::drill::{
     Phase, SpotKey, choose, find_program, observe, write_metrics,
 };
 use etcdha_workflow::snapshot::restore::ObserveError;
-use etcdha_workflow::snapshot::source::SourceRequest;
+use etcdha_workflow::snapshot::source::{Source, SourceRequest};
+use etcdha_workflow::snapshot::store::{StoredSnapshot, list_with_segments};
 use jiff::Timestamp;
 
 use self::report::{DrillReport, PlanReport};
 use super::list::{list_error, warn_of_future_dates};
-use super::refused;
 use super::source::{self, OpenError};
 use super::store_args::{self, StoreArgs};
 use super::total_loss::Verdict;
+use super::{moment, refused};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Progress, sanitize};
@@ -34,7 +36,8 @@ use crate::cli::session::Session;
 /// Restores the newest snapshot of a directory, or the one that you name, below --scratch (mode
 /// 0700). Starts a real etcd on it, on a loopback port that only this run can use. Compares HashKV,
 /// revision, keys, leases, users, roles, alarms and the spot keys with the file. Then deletes
-/// everything and prints how long the recovery took. No cluster is touched.
+/// everything and prints how long the recovery took. No cluster is touched. If the directory has a
+/// continuous backup, its segments are added to that snapshot, so the latest moment is drilled.
 ///
 /// It also decrypts the files beside the snapshot, checks their keys, and says whether the backup
 /// would survive the loss of all masters.
@@ -198,7 +201,8 @@ fn make_plan(
         identity: args.identity.clone(),
         scratch: Some(args.scratch.clone()),
     };
-    let source = source::open_at(&source_request, output).map_err(OpenError::into_cli_error)?;
+    let source = open(&args.path, &stored, &source_request, output);
+    let source = source.map_err(OpenError::into_cli_error)?;
     let progress = output.progress(format!("read {}", stored.location));
     let watch = |done: u64, total: u64| {
         progress.length(total);
@@ -223,6 +227,29 @@ fn make_plan(
         output.warn(warning);
     }
     Ok((plan, source_request))
+}
+
+/// Opens the snapshot that was chosen at `place`, with the segments that continue it there.
+fn open(
+    place: &SnapshotLocation,
+    stored: &StoredSnapshot,
+    request: &SourceRequest,
+    output: &Output,
+) -> Result<Source, OpenError> {
+    if *place != stored.location {
+        let listing = list_with_segments(place, request.store.as_ref(), Timestamp::now());
+        let mut found = block_on(listing)?.map_err(list_error)?;
+        if stored.as_base(Timestamp::now()).is_some() && !found.timelines.is_empty() {
+            // A restore would fall back on an older snapshot, but a drill is to reveal the damage.
+            found.snapshots = vec![stored.clone()];
+            let request = SourceRequest {
+                location: place.clone(),
+                ..request.clone()
+            };
+            return moment::open(&request, &found, At::Latest, output);
+        }
+    }
+    source::open_at(request, output)
 }
 
 fn drill(plan: &DrillPlan, output: &Output) -> Result<DrillResult, CliError> {

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::cli::output::json::v1;
 use crate::cli::output::{Page, Report, Style, Table, bytes, count, counted, elapsed, sanitize};
+use crate::cli::snapshot::moment;
 use crate::cli::snapshot::total_loss::Verdict;
 
 /// The plan of a drill.
@@ -112,6 +113,7 @@ impl Report for DrillReport<'_> {
             proven: self.is_proven(),
             snapshot: plan.stored.location.to_string(),
             taken_at: plan.stored.taken_at.to_string(),
+            moment: moment::document(&plan.source),
             sha256: plan.sha256.clone(),
             size_bytes: plan.summary.image_bytes,
             revision: drilled.hash_kv.revision,
@@ -172,6 +174,10 @@ impl Report for DrillReport<'_> {
             counted(drilled.hash_kv.live_keys.unwrap_or_default(), "key"),
             self.age()
         ));
+        if let Some(chosen) = plan.source.moment {
+            let moment = chosen.moment;
+            page.line(format!("With its segments, the backup reaches {moment}."));
+        }
         if let Some(note) = encryption_keys_note(&plan.summary.encryption_keys) {
             page.line(sanitize(&note).into_owned());
         }

@@ -1,9 +1,11 @@
 //! `etcdha snapshot schedule follow`.
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_formats::snapshot::schedule::{FollowerStatus, Share};
 use etcdha_host::files;
 use etcdha_model::parse_duration;
@@ -68,6 +70,8 @@ struct Service<'a> {
     args: &'a FollowArgs,
     session: &'a Session,
     output: &'a Output,
+    /// True while the file of recipients can't be read.
+    lacks_recipients: Cell<bool>,
 }
 
 impl Service<'_> {
@@ -109,6 +113,20 @@ impl FollowEvents for Service<'_> {
     fn reload(&self) -> Option<FollowJob> {
         self.job().ok()
     }
+
+    fn recipients(&self) -> Option<Vec<Recipient>> {
+        let pack = &self.args.job.pack;
+        let file = pack.recipients_file.as_ref();
+        // A pipe can be read only once.
+        file.filter(|file| file.is_file() || !file.exists())?;
+        let read = pack.packing();
+        let was_known = self.lacks_recipients.replace(read.is_err());
+        if let (Err(error), false) = (&read, was_known) {
+            let why = error.one_line();
+            self.warn(&format!("the recipients stay as they are: {why}"));
+        }
+        Some(read.ok()?.recipients)
+    }
 }
 
 pub(super) fn run(args: &FollowArgs, session: &Session, output: &Output) -> Outcome {
@@ -116,6 +134,7 @@ pub(super) fn run(args: &FollowArgs, session: &Session, output: &Output) -> Outc
         args,
         session,
         output,
+        lacks_recipients: Cell::new(false),
     };
     // The status file belongs to whoever holds the lock.
     let scope = Scope::local(format!("follow-{}", lock_name(&args.job.place)));

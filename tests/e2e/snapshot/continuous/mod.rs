@@ -1,5 +1,8 @@
 //! Followers of real clusters. A real etcd is started on what is restored from their segments.
 
+mod changes;
+mod hashes;
+
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -46,7 +49,29 @@ impl Drop for Follower {
     }
 }
 
+async fn until(what: &str, is_done: impl Fn() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !is_done() {
+        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 impl Follower {
+    fn log(&self) -> String {
+        fs::read_to_string(self.dir.join("log")).unwrap()
+    }
+
+    /// The most memory that it has used so far, without the pages of the program.
+    fn peak_mib(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
+        let kib = |name: &str| -> u64 {
+            let mut words = status.split(name).nth(1).unwrap().split_whitespace();
+            words.next().unwrap().parse().unwrap()
+        };
+        (kib("VmHWM:") - kib("RssFile:")) / 1024
+    }
+
     async fn wait_for(&self, what: &str, is_done: impl Fn(&FollowerStatus) -> bool) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -55,7 +80,7 @@ impl Follower {
             if status.as_ref().is_some_and(&is_done) {
                 return;
             }
-            let log = fs::read_to_string(self.dir.join("log")).unwrap();
+            let log = self.log();
             assert!(Instant::now() < deadline, "{what}: {status:?}\n{log}");
             sleep(Duration::from_millis(50)).await;
         }
@@ -293,9 +318,14 @@ async fn a_follower_outlives_its_store_and_any_moment_is_restored() {
     write(&mut client, "last", 5).await;
     follower.caught_up(&mut client).await;
     follower.stop();
-    backup
-        .assert_restores("latest", &contents(&mut client, 0).await)
-        .await;
+    let latest = contents(&mut client, 0).await;
+    backup.assert_restores("latest", &latest).await;
+    let etcd = Binaries::find().etcd(backup.release).unwrap();
+    let etcd = ["--etcd-binary", etcd.to_str().unwrap()];
+    let args = [&etcd[..], &["--scratch", ".", "-o", "json"]].concat();
+    let drilled = json(&backup.expect(0, "drill", &args).stdout);
+    assert_eq!(drilled["revision"], latest.0);
+    assert_eq!(drilled["moment"]["revision"], latest.0);
 }
 
 /// A linear congruential generator with the constants of Knuth's MMIX.
@@ -495,7 +525,7 @@ async fn restores(backup: &Backup, server: Server, early: &Path, end: i64) {
     write(&mut client, "another history", end as usize).await;
     let follower = backup.follow(1, &server, "100ms");
     follower.caught_up(&mut client).await;
-    let log = fs::read_to_string(follower.dir.join("log")).unwrap();
+    let log = follower.log();
     assert!(
         log.contains(&format!("revision {end} is not the one")),
         "{log}"
@@ -516,13 +546,10 @@ async fn restores(backup: &Backup, server: Server, early: &Path, end: i64) {
 
     if backup.release == EtcdRelease::V3_5 {
         // A new user causes no event, so it takes a snapshot.
-        let (snapshots, deadline) = (backup.counts()[0], Instant::now() + TIMEOUT);
+        let snapshots = backup.counts()[0];
         client.user_add("alice", "password", None).await.unwrap();
         let is_saved = || backup.list()["snapshots"][snapshots]["state"] == "proven";
-        while !is_saved() {
-            assert!(Instant::now() < deadline, "no snapshot was saved");
-            sleep(Duration::from_millis(100)).await;
-        }
+        until("a snapshot", is_saved).await;
         write(&mut client, "eighth", 1).await;
         follower.caught_up(&mut client).await;
         let expected = contents(&mut client, 0).await;
@@ -551,14 +578,16 @@ async fn a_long_outage_costs_no_more_memory_and_leaves_a_gap_only_after_a_compac
     write(&mut client, "first", 3).await;
     let segments = Path::new(&backup.location).join("segments");
     let (aside, mut random) = (backup.fixture.dir.join("aside"), Random(seed()));
-    for gaps in [0, 1] {
+    // No segment has one of these twice, so it can't be compressed.
+    let values = [(); 4].map(|()| Vec::from_iter((0..1 << 20).map(|_| random.below(256) as u8)));
+    let at_rest = follower.peak_mib();
+    for (gaps, mib) in [(0, 64), (1, 20)] {
         follower.caught_up(&mut client).await;
         fs::rename(&segments, &aside).unwrap();
         fs::write(&segments, "not a directory").unwrap();
-        // This is twice as much as the follower keeps, and can't be compressed.
-        for _ in 0..16 {
-            let value = Vec::from_iter((0..1 << 20).map(|_| random.below(256) as u8));
-            client.put("/large", value, None).await.unwrap();
+        // The follower keeps 8 MiB, and later gets all the rest in one message.
+        for value in values.iter().cycle().take(mib) {
+            client.put("/large", value.clone(), None).await.unwrap();
         }
         follower
             .wait_for("the outage", |it| it.error.is_some())
@@ -574,6 +603,9 @@ async fn a_long_outage_costs_no_more_memory_and_leaves_a_gap_only_after_a_compac
         follower.caught_up(&mut client).await;
         write(&mut client, "later", 3).await;
         follower.caught_up(&mut client).await;
+        let peak = follower.peak_mib();
+        println!("the follower has used {peak} MiB, and {at_rest} MiB before the outage");
+        assert!(gaps == 1 || peak < at_rest + 32);
         assert_eq!(backup.counts(), [1 + gaps, 1 + gaps, gaps]);
         // The second one was saved while the cluster was compacted at its latest revision.
         assert_eq!(backup.list()["snapshots"][gaps]["state"], "proven");

@@ -95,11 +95,6 @@ impl Changes {
     pub fn digest(&self) -> [u8; 32] {
         Sha256::digest(&self.rows)
     }
-
-    /// The space that it takes in a segment.
-    pub fn bytes(&self) -> usize {
-        self.rows.len()
-    }
 }
 
 pub(super) fn push_row(rows: &mut Vec<u8>, is_tombstone: bool, value: &[u8]) {

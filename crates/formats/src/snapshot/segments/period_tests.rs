@@ -104,6 +104,48 @@ fn a_restore_that_repeats_the_cluster_id_and_the_revisions_is_another_history() 
 }
 
 #[test]
+fn a_follower_that_was_away_during_a_restore_continues_only_its_own_history() {
+    // One follower stops at revision 90, and the other goes on to 300. Revision 100 is restored, and
+    // the first follower finds its revision 90 unchanged.
+    let timelines = [
+        timeline(10, 10, 8),
+        timeline(20, 20, 28),
+        timeline(90, 500, 6),
+    ];
+    let all = bases(&[(20, 20), (100, 100), (200, 200), (120, 501)]);
+    let found = periods(all, &timelines);
+    assert_eq!(found.len(), 2);
+    assert_eq!(chosen(&found, At::Latest), Ok((3, 150)));
+    assert_eq!(chosen(&found, time(150)), Ok((1, 150)));
+    let retained = retain(&found, |_| Some(moment(200, 200)));
+    assert_eq!(retained.bases, [2, 3]);
+    assert!(retained.obsolete.contains(&(&timelines[2].name, 120)));
+}
+
+#[test]
+fn followers_that_were_all_away_leave_no_gap() {
+    // They stop at different revisions, and go on under new names.
+    let timelines = [
+        timeline(100, 100, 2),
+        timeline(103, 103, 2),
+        timeline(120, 900, 5),
+        timeline(123, 901, 5),
+    ];
+    let found = periods(bases(&[(100, 100), (160, 902)]), &timelines);
+    assert_eq!(found.len(), 1);
+    assert_eq!(chosen(&found, At::Revision(140)), Ok((0, 140)));
+}
+
+#[test]
+fn a_time_is_not_built_from_a_later_snapshot_of_the_same_revision() {
+    let timelines = [timeline(100, 100, 2), timeline(120, 900, 1)];
+    let found = periods(bases(&[(100, 100), (120, 400), (120, 800)]), &timelines);
+    for (second, base) in [(399, 0), (400, 1), (799, 1), (800, 2)] {
+        assert_eq!(chosen(&found, time(second)), Ok((base, 120)));
+    }
+}
+
+#[test]
 fn a_snapshot_with_more_revisions_is_later_than_the_segments_around_its_start() {
     let timelines = [timeline(100, 100, 2)];
     let found = periods(bases(&[(100, 100), (125, 119)]), &timelines);

@@ -4,7 +4,8 @@
 //!
 //! A cluster id and a revision do not identify a history, because a restore with etcdutl can repeat
 //! both. So two parts are joined only if they also overlap in time, or if one begins exactly where
-//! the other ends.
+//! the other ends. A follower that was out of touch begins a new timeline, so no part claims a time
+//! in which the cluster may have had another history.
 
 use std::fmt;
 
@@ -136,6 +137,10 @@ impl<'a> Period<'a> {
         next.start.revision == self.end().revision && next.start.time >= self.tip.start.time
     }
 
+    fn has_base_before(&self, revision: i64) -> bool {
+        self.bases.iter().any(|it| it.moment.revision < revision)
+    }
+
     fn join(&mut self, next: Self) {
         self.bases.extend(next.bases);
         self.runs.extend(next.runs);
@@ -158,16 +163,22 @@ pub fn periods(bases: Vec<Base>, timelines: &[ListedTimeline]) -> Vec<Period<'_>
     }
     parts.sort_by_key(|part| part.tip.start);
     let mut periods: Vec<Period<'_>> = Vec::new();
-    for part in parts {
-        let find = |continues: &dyn Fn(&Period<'_>) -> bool| {
-            let mut periods = periods.iter();
-            periods.rposition(|period| period.cluster == part.cluster && continues(period))
-        };
-        let found = find(&|period| period.overlaps(part.tip));
-        match found.or_else(|| find(&|period| period.ends_at_start_of(part.tip))) {
-            Some(index) => periods[index].join(part),
-            None => periods.push(part),
+    for mut part in parts {
+        let (cluster, extent) = (part.cluster.clone(), part.tip);
+        for period in periods.extract_if(.., |it| it.cluster == cluster && it.overlaps(extent)) {
+            part.join(period);
         }
+        // An equal revision is weaker evidence, so it counts only if nothing else leads to the part.
+        let is_continued = |it: &Period<'_>| it.cluster == cluster && it.ends_at_start_of(extent);
+        while !part.has_base_before(extent.start.revision)
+            && let Some(index) = periods.iter().rposition(is_continued)
+        {
+            part.join(periods.remove(index));
+        }
+        periods.push(part);
+    }
+    for period in &mut periods {
+        period.bases.sort_by_key(|base| (base.moment, base.index));
     }
     periods.sort_by_key(|period| (period.end().time, period.end().revision));
     periods

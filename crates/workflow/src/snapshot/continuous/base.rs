@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_formats::snapshot::segments::{Moment, TimelineName};
+use etcdha_formats::snapshot::segments::{Moment, Settings, TimelineName};
 use etcdha_model::SnapshotLocation;
 use jiff::Timestamp;
 use tokio::time::sleep;
@@ -15,7 +15,7 @@ use super::{described, settings};
 use crate::snapshot::save::{
     self, Candidate, FailedMember, SaveError, SaveEvents, SaveRequest, Transfer,
 };
-use crate::snapshot::store::{ListError, list_snapshots};
+use crate::snapshot::store::{FOLLOWER_MARK, ListError, list_snapshots};
 
 /// The pause after a failure. It is doubled after each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
@@ -68,7 +68,7 @@ impl Follower<'_> {
     ) -> Result<(), String> {
         let base = self.state.borrow().base.clone();
         let Some(mut base) = base.filter(|base| base.timeline == *timeline) else {
-            self.save_base(timeline, access).await?;
+            self.save_base(timeline, access, Settings::new()).await?;
             due.listing = Instant::now() + LIST_INTERVAL;
             return Ok(());
         };
@@ -83,21 +83,28 @@ impl Follower<'_> {
             self.state.borrow_mut().base = Some(base.clone());
         }
         if Instant::now() >= due.settings {
-            let request = self.job.borrow().save.clone();
-            let now = settings::read(access, &request).await.map_err(described)?;
+            let now = settings::read(access, &self.save_request()).await;
+            let now = now.map_err(described)?;
             let changed = settings::changed(&base.settings, &now).join(", ");
-            if changed.is_empty() {
-                base.settings.extend(now);
-                self.state.borrow_mut().base = Some(base);
-            } else {
+            if !changed.is_empty() {
                 self.note(&format!("a snapshot is due, for a change of the {changed}"));
                 // More changes often follow, and a downgrade clears its mark within seconds.
                 sleep(self.options.interval).await;
-                self.save_base(timeline, access).await?;
+                base.settings.extend(now);
+                self.save_base(timeline, access, base.settings).await?;
             }
             due.settings = Instant::now() + self.options.settings_interval();
         }
         Ok(())
+    }
+
+    /// Returns how a snapshot is saved. Its recipients are read again, and apply to segments too.
+    fn save_request(&self) -> SaveRequest {
+        let mut job = self.job.borrow_mut();
+        if let Some(recipients) = self.events.recipients() {
+            job.save.encoding.recipients = recipients;
+        }
+        job.save.clone()
     }
 
     /// Returns the revision of the newest snapshot that belongs to the timeline.
@@ -118,15 +125,17 @@ impl Follower<'_> {
         Ok(bases.map(|(_, moment)| moment.revision).max())
     }
 
+    /// `settings` are those that were read earlier. They stand in for any that can't be read now.
     async fn save_base(
         &self,
         timeline: &TimelineName,
         access: &ClusterAccess,
+        mut settings: Settings,
     ) -> Result<(), String> {
-        let mut request = self.job.borrow().save.clone();
-        // They are read first, so that a change during the save leads to another one. The snapshot
-        // matters more than they do.
-        let settings = settings::read(access, &request).await.unwrap_or_default();
+        let mut request = self.save_request();
+        // They are read first, so that a change during the save leads to another one. So does a
+        // setting that stays unknown, once it can be read: the snapshot does not wait for it.
+        settings.extend(settings::read(access, &request).await.unwrap_or_default());
         request.now = Timestamp::now();
         request.location = self.location.join(&self.base_name(&request));
         request.copies.clear();
@@ -172,7 +181,7 @@ impl Follower<'_> {
             .share
             .map(|it| it.to_string().replace('/', "of"));
         let (share, extension) = (share.unwrap_or_default(), request.encoding.extension());
-        format!("{cluster}-{time}-follow{share}.db{extension}")
+        format!("{cluster}-{time}-{FOLLOWER_MARK}{share}.db{extension}")
     }
 }
 

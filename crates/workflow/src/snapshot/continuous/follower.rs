@@ -32,6 +32,8 @@ pub(super) struct Follower<'a> {
     pub(super) last_cluster: RefCell<String>,
     /// When a member may next be asked for its HashKV.
     pub(super) next_hash: Cell<Instant>,
+    /// How often in a row that has failed.
+    pub(super) hash_failures: Cell<u32>,
     /// How much memory the revisions may take that wait for the location.
     pub(super) max_waiting_bytes: usize,
     pub(super) checkpoint_file: PathBuf,
@@ -59,7 +61,8 @@ impl<'a> Follower<'a> {
             state: RefCell::new(State::new(checkpoint, Timestamp::now())),
             endpoint: RefCell::new(None),
             last_cluster: RefCell::default(),
-            next_hash: Cell::new(Instant::now() + options.hash_interval()),
+            next_hash: Cell::new(Instant::now() + options.settings_interval()),
+            hash_failures: Cell::new(0),
             max_waiting_bytes,
             checkpoint_file,
             loaded: Cell::new(Instant::now()),
@@ -97,6 +100,7 @@ impl<'a> Follower<'a> {
                 Task::Watch => "the watch is up to date again",
                 Task::Upload => "segments are stored again",
                 Task::Base => "the segments have a snapshot to continue",
+                Task::Hash => "HashKV works again",
             });
         }
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_formats::snapshot::schedule::{FollowerStatus, Share};
 use etcdha_formats::snapshot::segments::Checkpoint;
 use etcdha_host::files::{self, FileError};
@@ -65,6 +66,8 @@ pub trait FollowEvents {
     fn warn(&self, text: &str);
     /// Reads certificates and credentials again. Returns `None` if that fails.
     fn reload(&self) -> Option<FollowJob>;
+    /// Reads the recipients again. Returns `None` if that fails.
+    fn recipients(&self) -> Option<Vec<Recipient>>;
 }
 
 /// The followers of a job.
@@ -80,7 +83,7 @@ impl<'a> Followers<'a> {
     /// Continues from the checkpoints of an earlier run, if there are any.
     pub fn new(job: &FollowJob, options: &'a FollowOptions, events: &'a dyn FollowEvents) -> Self {
         let count = 1 + job.save.copies.len();
-        let bytes = (WAITING_BYTES / count).max(2 * FULL_SEGMENT_BYTES);
+        let bytes = (WAITING_BYTES / count).max(4 * FULL_SEGMENT_BYTES);
         let locations = [&job.save.location].into_iter().chain(&job.save.copies);
         let all = locations.map(|location| Follower::new(location, job, options, events, bytes));
         Self {
@@ -154,12 +157,7 @@ impl<'a> Followers<'a> {
             let Some(now) = follower.state.borrow().checkpoint() else {
                 continue;
             };
-            // Its time moves on while nothing happens, and an earlier one is true as well.
-            let is_same = written.as_ref().is_some_and(|it| {
-                (&it.timeline, it.position, &it.settings)
-                    == (&now.timeline, now.position, &now.settings)
-            });
-            if !is_same {
+            if written.as_ref() != Some(&now) {
                 texts.push((follower.checkpoint_file.clone(), now.to_json(), 0o600));
                 *written = Some(now);
             }

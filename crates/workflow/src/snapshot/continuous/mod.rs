@@ -6,6 +6,7 @@
 mod base;
 mod follower;
 mod followers;
+mod hashes;
 mod moment;
 mod settings;
 mod state;

@@ -23,7 +23,7 @@ use futures_util::future::join_all;
 
 use super::described;
 use crate::snapshot::source::{
-    Source, SourceError, SourceRequest, ensure_space, identities, scratch_dir,
+    ChosenMoment, Source, SourceError, SourceRequest, ensure_space, identities, scratch_dir,
 };
 
 /// How many segments are fetched at a time, and how many bytes they may have together.
@@ -116,7 +116,8 @@ pub async fn build(
     if revision < choice.stop.revision || choice.stop.time.is_some() {
         apply_segments(request, &mut built, choice, progress).await?;
     }
-    built.source.moment = Some(built.moment);
+    let (moment, proven) = (built.moment, built.proven);
+    built.source.moment = Some(ChosenMoment { moment, proven });
     Ok(built)
 }
 

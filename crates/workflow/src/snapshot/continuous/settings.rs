@@ -53,10 +53,10 @@ pub(super) async fn read(
     Ok(settings)
 }
 
-/// Returns the names of the settings that have changed. One that is unknown has not.
+/// Returns the names of the settings that a snapshot may lack. `before` was read before it was
+/// saved. A setting that was unknown then may have changed, and one that is unknown now has to wait.
 pub(super) fn changed<'a>(before: &Settings, now: &'a Settings) -> Vec<&'a str> {
-    let differs =
-        |(name, value): &(&String, &String)| before.get(*name).is_some_and(|it| it != *value);
+    let differs = |(name, value): &(&String, &String)| before.get(*name) != Some(*value);
     let changed = now.iter().filter(differs);
     changed.map(|(name, _)| name.as_str()).collect()
 }

@@ -12,20 +12,32 @@ use etcdha_formats::snapshot::segments::{
 };
 use jiff::{SignedDuration, Timestamp};
 
-/// The size at which a segment is closed before its time.
-pub(super) const FULL_SEGMENT_BYTES: usize = 2 << 20;
+/// The size at which a segment is closed before its time. Packing one takes several times as much.
+pub(super) const FULL_SEGMENT_BYTES: usize = 1 << 20;
 
 /// The largest revision that fits into a segment beside others.
-const MAX_REVISION_BYTES: usize = MAX_SEGMENT_BYTES - 4 * FULL_SEGMENT_BYTES;
+pub(super) const MAX_REVISION_BYTES: usize = MAX_SEGMENT_BYTES - 8 * FULL_SEGMENT_BYTES;
 
 /// A follower that has not confirmed for so long that it has every revision counts as behind.
 const BEHIND: SignedDuration = SignedDuration::from_secs(10);
+
+/// A timeline claims that the cluster had its history for all of its time, and periods are joined
+/// by that claim. A follower that was out of touch for longer than this can't make it: the cluster
+/// may have gone on, and then have been restored to a moment after the follower's last revision.
+const OUT_OF_TOUCH: SignedDuration = SignedDuration::from_secs(60);
+
+/// The most revisions that a follower catches up with. For each thousand that it sends, a member
+/// reads all that are left, and applies no write meanwhile (`syncWatchers` in etcd's
+/// `server/storage/mvcc/watchable_store.go`).
+const MAX_MISSED_REVISIONS: i64 = 100_000;
 
 /// Why a watch has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum WatchEnd {
     /// Another watch may continue the timeline.
     Lost(String),
+    /// The same, but the cause is only that the connection's token is not valid any more.
+    Expired(String),
     /// Nothing can continue the timeline.
     Broken(String),
     /// The queue has no space for more.
@@ -90,6 +102,7 @@ pub(super) enum Task {
     Watch,
     Upload,
     Base,
+    Hash,
 }
 
 pub(super) struct State {
@@ -98,6 +111,8 @@ pub(super) struct State {
     pub(super) base: Option<SavedBase>,
     /// The last time at which the timeline is known to have had every revision.
     pub(super) contact: Timestamp,
+    /// The last time at which a new watch has found the timeline's history.
+    resumed: Timestamp,
     pub(super) errors: BTreeMap<Task, String>,
     /// Since when writes have been on no timeline with a snapshot, unless this one has one.
     gap_since: Timestamp,
@@ -117,6 +132,7 @@ impl State {
                 revision: None,
             }),
             contact: since,
+            resumed: since,
             errors: BTreeMap::new(),
             gap_since: since,
             saved_revision: None,
@@ -134,12 +150,7 @@ impl State {
         asked: Timestamp,
     ) -> Result<i64, WatchEnd> {
         let Some(tail) = &mut self.tail else {
-            let timeline = TimelineName {
-                cluster: cluster.to_owned(),
-                origin: current,
-                // Its name has milliseconds.
-                begun: Timestamp::from_millisecond(asked.as_millisecond()).unwrap_or(asked),
-            };
+            let timeline = timeline_name(cluster, current, asked);
             let origin = Position {
                 revision: current,
                 digest: None,
@@ -154,6 +165,9 @@ impl State {
             _ if current < revision => {
                 format!("the cluster has gone back from revision {revision} to {current}")
             }
+            _ if current.saturating_sub(revision) > MAX_MISSED_REVISIONS => format!(
+                "catching up from revision {revision} to {current} would hold up etcd's writes"
+            ),
             None => format!("revision {revision} has no rows that could be compared"),
             Some(digest) => {
                 tail.expected = Expected::Overlap(digest);
@@ -175,7 +189,10 @@ impl State {
         };
         let (last, found) = (tail.segment.revision(), changes.revision);
         match tail.expected {
-            Expected::Overlap(digest) if found == last && changes.digest() == digest => {}
+            Expected::Overlap(digest) if found == last && changes.digest() == digest => {
+                self.resume(arrived);
+                return Ok(());
+            }
             Expected::Overlap(_) => {
                 let why = format!("the cluster's revision {last} is not the one that was saved");
                 return Err(WatchEnd::Broken(why));
@@ -190,10 +207,6 @@ impl State {
                 let why = format!("the watch has delivered revision {found} after {last}");
                 return Err(WatchEnd::Lost(why));
             }
-            _ if changes.bytes() > MAX_REVISION_BYTES => {
-                let why = format!("revision {found} is too large for a segment");
-                return Err(WatchEnd::Broken(why));
-            }
             _ => {
                 let since = self.contact;
                 tail.segment.push(changes, Window { since, arrived }, ttls);
@@ -204,6 +217,39 @@ impl State {
         }
         tail.expected = Expected::Next;
         Ok(())
+    }
+
+    /// Goes on after a new watch has delivered the last revision unchanged. After a long time out of
+    /// touch, that happens under a new name, and so with a new snapshot.
+    fn resume(&mut self, now: Timestamp) {
+        let is_late = now.duration_since(self.contact.max(self.resumed)) > OUT_OF_TOUCH;
+        self.resumed = now;
+        if is_late && self.base_revision().is_some() {
+            self.gap_since = self.contact;
+        }
+        let Some(tail) = &mut self.tail else {
+            return;
+        };
+        tail.expected = Expected::Next;
+        if is_late {
+            let origin = tail.segment.after().revision;
+            tail.timeline = timeline_name(&tail.timeline.cluster, origin, now);
+        }
+    }
+
+    /// Takes note of a revision that is too large for a segment. A timeline can only begin with it.
+    pub(super) fn skip(&mut self, revision: i64) -> Result<(), WatchEnd> {
+        match &mut self.tail {
+            Some(tail)
+                if tail.expected == Expected::Origin && tail.segment.revision() == revision =>
+            {
+                tail.expected = Expected::Next;
+                Ok(())
+            }
+            _ => Err(WatchEnd::Broken(format!(
+                "revision {revision} is too large for a segment"
+            ))),
+        }
     }
 
     /// True if the open segment should be closed, because it is `age` old or the clock was set back.
@@ -302,5 +348,14 @@ impl State {
             unsaved_since: times.into_iter().flatten().min(),
             error: self.errors.values().next().cloned(),
         }
+    }
+}
+
+fn timeline_name(cluster: &str, origin: i64, now: Timestamp) -> TimelineName {
+    TimelineName {
+        cluster: cluster.to_owned(),
+        origin,
+        // Its name has milliseconds.
+        begun: Timestamp::from_millisecond(now.as_millisecond()).unwrap_or(now),
     }
 }

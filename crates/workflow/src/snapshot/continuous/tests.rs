@@ -16,6 +16,15 @@ fn at(second: i64) -> Timestamp {
 
 /// Delivers a revision that writes these keys. Revision N arrives in second N.
 fn deliver(state: &mut State, revision: i64, keys: &[&str]) -> Result<(), WatchEnd> {
+    deliver_at(state, revision, keys, revision)
+}
+
+fn deliver_at(
+    state: &mut State,
+    revision: i64,
+    keys: &[&str],
+    second: i64,
+) -> Result<(), WatchEnd> {
     let events = keys.iter().map(|key| {
         let event = KeyValue {
             key: (*key).into(),
@@ -27,7 +36,7 @@ fn deliver(state: &mut State, revision: i64, keys: &[&str]) -> Result<(), WatchE
         (false, event.encode_to_vec())
     });
     let changes = Changes::of_events(events).unwrap().remove(0);
-    state.receive(&changes, &BTreeMap::new(), at(revision))
+    state.receive(&changes, &BTreeMap::new(), at(second))
 }
 
 /// A follower that has a snapshot of revision 10, and has received revision 11.
@@ -127,7 +136,42 @@ fn a_new_timeline_is_unsaved_until_it_has_a_snapshot() {
 }
 
 #[test]
-fn a_setting_that_is_unknown_has_not_changed() {
+fn after_a_long_time_out_of_touch_the_same_history_goes_on_under_a_new_name() {
+    let mut state = following();
+    state.close_segment(&[]).unwrap();
+    state.queue.clear();
+    let mut resume = |second| {
+        assert_eq!(state.connect("ab", 20, at(second)), Ok(11));
+        deliver_at(&mut state, 11, &["a", "b"], second).unwrap();
+        state.tail.as_ref().unwrap().timeline.to_string()
+    };
+    assert_eq!(resume(60), "ab-10-10000");
+    assert_eq!(resume(500), "ab-11-500000");
+    // It has not caught up yet, but it has just seen the cluster.
+    assert_eq!(resume(510), "ab-11-500000");
+    assert_eq!(deliver_at(&mut state, 12, &["a"], 510), Ok(()));
+    // The snapshot belongs to the old name, so a new one is saved.
+    assert_eq!(state.checkpoint(), None);
+}
+
+#[test]
+fn a_member_is_spared_a_long_catching_up() {
+    assert_eq!(following().connect("ab", 100_011, at(20)), Ok(11));
+    assert!(is_broken(&following().connect("ab", 100_012, at(20))));
+}
+
+#[test]
+fn a_revision_that_is_too_large_ends_a_timeline_and_can_begin_the_next() {
+    let mut state = following();
+    assert!(is_broken(&state.skip(12)));
+    state.end_timeline();
+    state.connect("ab", 12, at(12)).unwrap();
+    assert_eq!(state.skip(12), Ok(()));
+    assert_eq!(deliver(&mut state, 13, &["a"]), Ok(()));
+}
+
+#[test]
+fn a_setting_that_was_unknown_at_the_snapshot_may_have_changed() {
     let settings = |entries: &[(&str, &str)]| -> Settings {
         let entries = entries.iter();
         entries
@@ -136,5 +180,6 @@ fn a_setting_that_is_unknown_has_not_changed() {
     };
     let before = settings(&[("cluster version", "3.5"), ("users and roles", "1")]);
     let now = settings(&[("cluster version", "3.6"), ("members", "a")]);
-    assert_eq!(changed(&before, &now), ["cluster version"]);
+    assert_eq!(changed(&before, &now), ["cluster version", "members"]);
+    assert!(changed(&before, &settings(&[("users and roles", "1")])).is_empty());
 }

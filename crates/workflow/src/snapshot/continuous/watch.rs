@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use etcdha_clients::etcd::{ClusterError, Connection, Watch, Watched};
-use etcdha_formats::snapshot::RecordedHash;
 use etcdha_formats::snapshot::segments::Changes;
 use etcdha_model::{ClientUrl, Revision};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -14,7 +13,7 @@ use tokio::time::sleep;
 
 use super::described;
 use super::follower::{Follower, POLL};
-use super::state::{Expected, FULL_SEGMENT_BYTES, Task, WatchEnd};
+use super::state::{Expected, FULL_SEGMENT_BYTES, MAX_REVISION_BYTES, Task, WatchEnd};
 
 /// The pause between two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -25,16 +24,19 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a watch may deliver nothing although the member has more.
 const STALL: Duration = Duration::from_secs(30);
 
-/// A member's writes wait while it computes a HashKV, so the pause after one is this many times as
-/// long as it took.
-const HASH_PAUSE_FACTOR: u32 = 500;
+/// How long a watch is left unread while the queue is full. The member keeps its events in memory.
+const FULL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many leases are asked for at a time.
 const CONCURRENCY: usize = 16;
 
 impl From<ClusterError> for WatchEnd {
     fn from(error: ClusterError) -> Self {
-        Self::Lost(error.to_string())
+        if error.is_stale_token() {
+            Self::Expired(error.to_string())
+        } else {
+            Self::Lost(error.to_string())
+        }
     }
 }
 
@@ -48,6 +50,7 @@ impl Follower<'_> {
             let mut others: Vec<ClientUrl> = members.clone();
             others.retain(|url| !endpoints.contains(url));
             endpoints.extend(others);
+            let contact = self.state.borrow().contact;
             let Err(end) = match endpoints.get(attempt % endpoints.len().max(1)) {
                 Some(endpoint) => self.watch(endpoint, &mut members).await,
                 None => Err(WatchEnd::Lost("no endpoint is known".to_owned())),
@@ -58,7 +61,9 @@ impl Follower<'_> {
                 self.failed(Task::Watch, why);
             }
             match end {
-                WatchEnd::Lost(why) => {
+                // It is no failure if a token ends after it has worked.
+                WatchEnd::Expired(_) if self.state.borrow().contact > contact => {}
+                WatchEnd::Lost(why) | WatchEnd::Expired(why) => {
                     self.failed(Task::Watch, why);
                     attempt += 1;
                 }
@@ -98,7 +103,8 @@ impl Follower<'_> {
         let asked = Timestamp::now();
         let current = calls.linearizable_read().await?.0;
         let from = self.state.borrow_mut().connect(&cluster, current, asked)?;
-        let watch = watched.watch_all(Revision(from)).await?;
+        let watch = watched.watch_all(Revision(from), MAX_REVISION_BYTES);
+        let watch = watch.await?;
         self.endpoint.replace(Some(endpoint.clone()));
         tokio::select! {
             end = self.receive(watch, &calls) => end,
@@ -115,6 +121,10 @@ impl Follower<'_> {
         loop {
             let events = match watch.receive().await? {
                 Watched::Events(events) => events,
+                Watched::TooLarge(revision) => {
+                    self.state.borrow_mut().skip(revision)?;
+                    continue;
+                }
                 Watched::Compacted(revision) => {
                     let why = format!("the cluster has compacted up to revision {revision}");
                     return Err(WatchEnd::Broken(why));
@@ -127,14 +137,25 @@ impl Follower<'_> {
                 self.state.borrow_mut().receive(&changes, &ttls, arrived)?;
                 if self.of_tail(|tail| tail.segment.bytes() >= FULL_SEGMENT_BYTES) {
                     self.close_segment().map_err(WatchEnd::Lost)?;
-                    if self.state.borrow().waiting_bytes() > self.max_waiting_bytes {
-                        return Err(WatchEnd::Full);
-                    }
+                    self.wait_for_space().await?;
                 }
             }
             // The other parts run in this task too.
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Lets the uploads catch up. If they fail or take long, the watch ends.
+    async fn wait_for_space(&self) -> Result<(), WatchEnd> {
+        let since = Instant::now();
+        while self.state.borrow().waiting_bytes() > self.max_waiting_bytes {
+            let has_failed = self.state.borrow().errors.contains_key(&Task::Upload);
+            if has_failed || since.elapsed() > FULL_TIMEOUT {
+                return Err(WatchEnd::Full);
+            }
+            sleep(POLL).await;
+        }
+        Ok(())
     }
 
     /// Finds the TTLs of the leases that these revisions name. Each segment asks for a lease once.
@@ -190,33 +211,5 @@ impl Follower<'_> {
             let is_confirmed = !matches!(tail.expected, Expected::Overlap(_));
             is_confirmed.then(|| tail.segment.revision())
         })
-    }
-
-    async fn record_hashes(&self, calls: &Connection) -> Infallible {
-        let interval = self.options.hash_interval();
-        let mut hashed = self.of_tail(|tail| tail.segment.revision());
-        loop {
-            sleep(POLL).await;
-            let begun = Instant::now();
-            let revision = self.confirmed_revision().filter(|it| *it > hashed);
-            let Some(revision) = revision.filter(|_| begun >= self.next_hash.get()) else {
-                continue;
-            };
-            self.next_hash.set(begun + interval);
-            let answer = calls.hash_kv(Revision(revision)).await;
-            let pause = interval.max(begun.elapsed() * HASH_PAUSE_FACTOR);
-            self.next_hash.set(begun + pause);
-            hashed = revision;
-            match (answer, &mut self.state.borrow_mut().tail) {
-                (Ok((hash, compact_revision)), Some(tail)) => {
-                    tail.segment.push_hash(RecordedHash {
-                        revision,
-                        compact_revision,
-                        hash,
-                    });
-                }
-                (answer, _) => tracing::debug!(?answer, "no HashKV is recorded"),
-            }
-        }
     }
 }

@@ -78,7 +78,14 @@ pub fn plan(
     let too_new = program.version.too_new();
     warnings
         .extend(too_new.map(|it| format!("{it}: if it fails, the snapshot may still be valid")));
-    check_matches_record(&stored, &snapshot)?;
+    // A later moment is another file. Its segments have had to agree with the snapshot.
+    let saved = stored.record.as_ref().map(|record| record.revision);
+    if source
+        .moment
+        .is_none_or(|it| Some(it.moment.revision) <= saved)
+    {
+        check_matches_record(&stored, &snapshot)?;
+    }
     check_release(&stored, &snapshot, &program.version)?;
     let summary = snapshot.summary;
     let needed_bytes = summary.used_bytes + SEGMENTS * SEGMENT_BYTES + SLACK;

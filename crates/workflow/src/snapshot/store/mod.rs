@@ -21,6 +21,7 @@ use jiff::Timestamp;
 pub(crate) use list::StoredUpload;
 pub(crate) use list::list_directory;
 pub use list::{SnapshotListing, State, StoredSnapshot};
+pub(crate) use named::FOLLOWER_MARK;
 use named::time_from_name;
 pub use prune::{PruneDecision, PruneRequest, plan};
 pub(crate) use remote::list_remote;

@@ -1,4 +1,4 @@
-//! Infers facts from the name of a snapshot that has no record.
+//! Infers facts from the name of a snapshot that no record has.
 
 use etcdha_formats::snapshot::packing::is_snapshot_name;
 use jiff::Timestamp;
@@ -7,6 +7,15 @@ use jiff::tz::TimeZone;
 
 /// Suffixes of files that are still being written.
 const UNFINISHED: [&str; 5] = [".part", ".partial", ".tmp", ".filepart", ".crdownload"];
+
+/// What a follower puts after the time in the names of its snapshots, before its share.
+pub(crate) const FOLLOWER_MARK: &str = "follow";
+
+/// Whether the name is that of a snapshot which a follower has saved.
+pub(super) fn is_of_follower(name: &str) -> bool {
+    let last = name.rsplit_once('-').map(|(_, last)| last);
+    last.is_some_and(|last| last.starts_with(FOLLOWER_MARK)) && time_from_name(name).is_some()
+}
 
 /// Parses the time from a name such as `prod-20260203T040506Z.db`, or
 /// `etcd-snapshot-node1-1700000000` of k3s and RKE2, optionally with `.zip`. Unlike the

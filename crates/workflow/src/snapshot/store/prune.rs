@@ -9,6 +9,7 @@ use etcdha_plan::{Action, Plan, RemoveSegments, RemoveSnapshot, RemoveUpload, St
 use jiff::{SignedDuration, Timestamp};
 
 use super::list::{SnapshotListing, State, StoredSnapshot};
+use super::named::is_of_follower;
 use super::segments::bases;
 use crate::Refusal;
 
@@ -135,7 +136,12 @@ async fn apply_retention(
             .iter()
             .map(|at| decisions[*at].stored.taken_at)
             .collect();
-        for (index, reasons) in indices.iter().zip(request.retention.evaluate(&times)) {
+        let snapshots = indices.iter().map(|at| &decisions[*at].stored);
+        let retention = Retention {
+            last: count_with_followers(request.retention.last, snapshots),
+            ..request.retention
+        };
+        for (index, reasons) in indices.iter().zip(retention.evaluate(&times)) {
             let one = &mut decisions[*index];
             one.reasons = reasons;
             if one.reasons.is_empty() && request.saved.contains(&one.stored.location) {
@@ -159,6 +165,23 @@ async fn apply_retention(
         }
     }
     decisions
+}
+
+/// Returns how many of these snapshots, which are in ascending order, `--keep-last` keeps.
+///
+/// A follower saves one for each change of a setting. If those counted, a few changes would shorten
+/// the time that can be restored. So they are kept in addition, unless there are no others.
+fn count_with_followers<'a>(
+    last: usize,
+    snapshots: impl DoubleEndedIterator<Item = &'a StoredSnapshot>,
+) -> usize {
+    let newest_first = snapshots.rev().zip(1..);
+    let others = newest_first.filter(|(stored, _)| !is_of_follower(&stored.location.name()));
+    let counts: Vec<usize> = others.map(|(_, count)| count).collect();
+    if last == 0 || counts.is_empty() {
+        return last;
+    }
+    counts.get(last - 1).copied().unwrap_or(usize::MAX)
 }
 
 /// Keeps the snapshots that the remaining periods begin with, and removes the segments before them.
@@ -344,6 +367,21 @@ mod tests {
         ];
         let removed = removed(found, 2, |_| true);
         assert_eq!(removed, ["remove snapshot /backups/a-01.db"]);
+    }
+
+    #[test]
+    fn the_snapshots_of_a_follower_do_not_use_up_the_count() {
+        let name = |day: i8| format!("/backups/a-202602{day:02}T000000Z-follow2of3.db");
+        let followed = |day| StoredSnapshot {
+            location: SnapshotLocation::Path(name(day).into()),
+            ..stored(day, "a")
+        };
+        let mut found = [1, 2, 3, 4, 5, 6].map(followed).to_vec();
+        assert_eq!(removed(found.clone(), 2, |_| true).len(), 4);
+        (found[1], found[3]) = (stored(2, "a"), stored(4, "a"));
+        let gone = removed(found.clone(), 2, |_| true);
+        assert_eq!(gone, [format!("remove snapshot {}", name(1))]);
+        assert!(removed(found, 3, |_| true).is_empty());
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub use kubeadm::KubeadmConfig;
 pub use lint::Lint;
 pub use manifest::{ManifestFinding, ManifestLint, SystemdUnit, UncheckedRule};
 pub(in crate::cli) use node::{CheckedNode, CleanedHost, NodeCheck, NodeCleaning, NodeFinding};
-pub use periods::{BackupGap, BackupMoment, RestorablePeriod};
+pub use periods::{BackupGap, BackupMoment, ChosenMoment, RestorablePeriod};
 pub use plan::{ChangeResult, PhasedPlan, Plan, PlanPhase, PlanStep, UndoPlan};
 pub use rebuild::RebuildResult;
 pub use requests::{

@@ -38,3 +38,16 @@ pub struct BackupMoment {
     /// When that revision was saved.
     pub time: String,
 }
+
+/// The moment of a continuous backup that was built from a snapshot and segments.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct ChosenMoment {
+    /// The cluster's revision.
+    pub revision: i64,
+    /// When that revision was saved.
+    pub time: String,
+    /// The revision up to which it matches a HashKV of the cluster; null if none was recorded.
+    pub proven_revision: Option<i64>,
+}

@@ -42,6 +42,9 @@ pub struct SnapshotDrill {
     pub snapshot: String,
     /// When it was taken.
     pub taken_at: String,
+    /// The moment that segments have added to it. The following fields describe that moment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moment: Option<super::ChosenMoment>,
     /// SHA-256 of its image, hex.
     pub sha256: String,
     /// Bytes of its image.
