@@ -44,6 +44,8 @@ enum Command {
     BenchDoctor(bench::SshOptions),
     /// Benchmark apply against the kubeadm commands that it replaces
     BenchApply(bench::ApplyOptions),
+    /// Benchmark the rebuild of a lost master against a script
+    BenchRebuild(bench::ApplyOptions),
     /// Benchmark defrag against etcdctl defrag --cluster
     BenchDefrag(bench::DefragOptions),
     /// Benchmark growth by etcdha against etcdctl, and the pause of each membership change
@@ -98,6 +100,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::BenchDoctor(options) => bench::run_doctor(&options),
         Command::BenchSsh(options) => bench::run_by_ssh(&options),
         Command::BenchApply(options) => bench::run_apply(&options),
+        Command::BenchRebuild(options) => bench::run_rebuild(&options),
         Command::BenchDefrag(options) => bench::run_defrag(&options),
         Command::BenchMembers(options) => bench::run_members(&options),
         Command::Apiserver(options) => front::serve(&options),

@@ -43,15 +43,15 @@ systemctl restart kubelet
 END
 "#;
 
-/// Command-line options of the benchmark of `apply`.
+/// Command-line options of the benchmarks of `apply` and of a rebuild.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ApplyOptions {
     /// The etcdha to measure
     #[arg(long, value_name = "PATH")]
-    etcdha: PathBuf,
+    pub(super) etcdha: PathBuf,
     /// How often each way is measured
     #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=20))]
-    rounds: u8,
+    pub(super) rounds: u8,
 }
 
 pub(super) struct Hosts {
@@ -118,7 +118,11 @@ fn measure(options: &ApplyOptions, way: Way) -> Result<Duration> {
 
 impl Hosts {
     pub(super) fn new(etcdha: &Path) -> Result<Self> {
-        let config = BedConfig::new(Program::current()).systemd_hosts(&NODES);
+        Self::named(etcdha, &NODES)
+    }
+
+    pub(super) fn named(etcdha: &Path, names: &[&str]) -> Result<Self> {
+        let config = BedConfig::new(Program::current()).systemd_hosts(names);
         let bed = Bed::new(config.host(HostConfig::workstation("op")))?;
         Ok(Self {
             operator: Operator::new(&bed, "op", etcdha)?,

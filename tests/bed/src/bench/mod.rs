@@ -1,6 +1,6 @@
-//! The benchmarks behind `benches/join`, `apply`, `defrag`, `doctor`, `members` and `ssh`. In the
-//! first, a master's etcd joins alternately through kubeadm's own phase and through etcdha, on one
-//! cluster with data and a writer.
+//! The benchmarks behind `benches/join`, `apply`, `defrag`, `doctor`, `members`, `rebuild` and
+//! `ssh`. In the first, a master's etcd joins alternately through kubeadm's own phase and through
+//! etcdha, on one cluster with data and a writer.
 
 mod apply;
 mod by_ssh;
@@ -10,6 +10,7 @@ mod fixture;
 mod latency;
 mod members;
 mod options;
+mod rebuild;
 mod report;
 mod run;
 mod tools;
@@ -20,4 +21,5 @@ pub(crate) use defrag::{DefragOptions, run as run_defrag};
 pub(crate) use doctor::run as run_doctor;
 pub(crate) use members::{MembersOptions, run as run_members};
 pub(crate) use options::Options;
+pub(crate) use rebuild::run as run_rebuild;
 pub(crate) use run::run;
