@@ -6,7 +6,6 @@ use std::time::Duration;
 use etcdha_clients::etcd::{ClusterAccess, ClusterView, Connection};
 use etcdha_formats::snapshot::HashKv;
 use etcdha_model::{ClientUrl, Revision};
-use tokio::task::JoinSet;
 
 /// How often to ask a member that has not applied the snapshot's last revision yet.
 const ATTEMPTS: u32 = 20;
@@ -41,32 +40,23 @@ pub struct Comparison {
 
 /// Requests the HashKV of every voting member that is up. If the revision `is_compacted`, a member
 /// would answer with the hash that it has kept from that compaction, which no file has any more.
+///
+/// A member applies no writes while it hashes, so they are asked one after the other.
 pub(super) async fn request_hashes(
     view: &ClusterView,
     access: &ClusterAccess,
     revision: i64,
     is_compacted: bool,
 ) -> Vec<(String, HashResponse)> {
-    let mut requests = JoinSet::new();
-    for (index, member) in view.voters().enumerate() {
-        let name = member.info.name.clone();
-        let complaint = member.status.as_ref().err().cloned();
-        let urls = member.info.client_urls.clone();
-        let access = access.clone();
-        requests.spawn(async move {
-            let response = match complaint {
-                Some(why) => HashResponse::Unavailable(why),
-                None => hash_of(&urls, &access, revision, is_compacted).await,
-            };
-            (index, name, response)
-        });
+    let mut responses = Vec::new();
+    for member in view.voters() {
+        let response = match &member.status {
+            Err(why) => HashResponse::Unavailable(why.clone()),
+            Ok(_) => hash_of(&member.info.client_urls, access, revision, is_compacted).await,
+        };
+        responses.push((member.info.name.clone(), response));
     }
-    let mut responses = requests.join_all().await;
-    responses.sort_by_key(|(index, ..)| *index);
-    let responses = responses.into_iter();
     responses
-        .map(|(_, name, response)| (name, response))
-        .collect()
 }
 
 async fn hash_of(

@@ -91,7 +91,10 @@ pub(super) fn clause(reserved: u64) -> String {
         return String::new();
     }
     let reserved = bytes(reserved);
-    format!(", but {reserved} must stay free for etcd, whose data is on that file system")
+    format!(
+        ", but {reserved} must stay free for etcd, whose data is on that file system; etcdha \
+         snapshot prune removes old snapshots"
+    )
 }
 
 /// A database may grow to its quota, and a defragmentation then writes a whole copy of it.
