@@ -34,9 +34,7 @@ fn follow(masters: &Masters, page: &str, command: &str) -> Output {
         line = line.replace(&format!("10.0.0.{number}"), &address);
     }
     let mut args = words(&line);
-    let asks = [
-        "add", "repoint", "restore", "recover", "replace", "schedule",
-    ];
+    let asks = ["add", "repoint", "restore", "recover", "replace"];
     if args.iter().take(2).any(|verb| asks.contains(verb)) {
         args.push("--yes");
     }
@@ -60,7 +58,9 @@ fn main_job(masters: &Masters) {
 }
 
 fn the_timer_saves(masters: &Masters) {
-    follow(masters, "guides/backups.md", "snapshot schedule install");
+    let commands = Guide::read("guides/backups.md").commands("snapshot schedule install");
+    let to_disks = commands.iter().find(|it| it.contains("/var/backups"));
+    masters.run_expecting(0, &[words(to_disks.unwrap()), vec!["--yes"]].concat());
     for host in NAMES.map(|name| masters.host(name)) {
         host.check(&["systemctl", "is-active", "etcdha-snapshot.timer"])
             .unwrap();
