@@ -27,6 +27,9 @@ pub struct Process {
     pub age_seconds: Option<u64>,
     /// The container that a kubelet started it in, if any.
     pub container: Option<PodContainer>,
+    /// Its mount points whose source has been deleted. It can't see what has replaced that source.
+    #[serde(default)]
+    pub deleted_mounts: Vec<PathBuf>,
 }
 
 /// A container of a pod.
@@ -123,9 +126,12 @@ fn read_all(proc: &Path, program: &str) -> Option<Vec<Process>> {
     let uptime: Option<u64> = uptime.split('.').next().and_then(|it| it.parse().ok());
     let complete = |process: Process| {
         let mounts = fs::read(proc.join(format!("{}/mountinfo", process.pid)));
+        let mounts = mounts.unwrap_or_default();
+        let mounts = String::from_utf8_lossy(&mounts);
         Process {
             age_seconds: uptime.map(|now| now.saturating_sub(process.started / TICKS)),
-            container: container(&String::from_utf8_lossy(&mounts.unwrap_or_default())),
+            container: container(&mounts),
+            deleted_mounts: deleted_mounts(&mounts),
             ..process
         }
     };
@@ -146,6 +152,16 @@ fn container(mountinfo: &str) -> Option<PodContainer> {
             name: name.to_owned(),
         })
     })
+}
+
+/// The kernel appends `//deleted` to such a source. The mount point is the field after it.
+fn deleted_mounts(mountinfo: &str) -> Vec<PathBuf> {
+    let deleted = mountinfo.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(3);
+        let is_deleted = fields.next()?.ends_with("//deleted");
+        fields.next().filter(|_| is_deleted).map(PathBuf::from)
+    });
+    deleted.collect()
 }
 
 fn read_one(directory: &Path, pid: u32) -> Option<Process> {
@@ -216,6 +232,13 @@ mod tests {
         assert!(stop(&Host::at(mounted.path()), &found, Stop::Kill).is_err());
         stop(&Host::Local, &found, Stop::Terminate).unwrap();
         assert_eq!(child.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
+    }
+
+    #[test]
+    fn a_mount_whose_source_was_deleted_is_listed() {
+        let mounts = "1 0 8:1 /a/pki//deleted /etc/kubernetes/pki ro - ext4 /dev/sda1 rw\n\
+                      2 0 8:1 /a/deleted /etc/ssl/certs ro - ext4 /dev/sda1 rw\n";
+        assert_eq!(deleted_mounts(mounts), [Path::new("/etc/kubernetes/pki")]);
     }
 
     #[test]

@@ -16,6 +16,9 @@ pub struct MasterPods {
     pub pods: Vec<PodFacts>,
     /// True if systemd is not going to start the kubelet.
     pub is_kubelet_stopped: bool,
+    /// The files that its pods need, and that do not exist.
+    #[serde(default)]
+    pub lost_files: Vec<PathBuf>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -38,7 +38,6 @@ pub use step::{
     Step, StepError, VotersAfter,
 };
 pub use steps::FirstSegment;
-pub use steps::KeepDirectory;
 pub use steps::{
     Action, AddLearner, CaIssue, CaTarget, ChangeKernel, ChownFiles, CopyCrl, CrlParams, CrlWrite,
     DataSwap, EmptyDir, FileExpectation, InitialPeer, InstallCa, JoinTarget, LeafIssue, LeafParams,
@@ -67,6 +66,7 @@ pub use steps::{
     InstallProgram, JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, PutFiles,
     RecordRemoval, SetConfigMapServer, SetServer, WaitApi, WaitFrontend,
 };
+pub use steps::{KeepDirectory, KubeadmWrite};
 pub use target::Target;
 pub use transient::Transient;
 pub use verify_rollback::NotServing;

@@ -28,8 +28,8 @@ use crate::cli::runtime::block_on;
 pub(super) struct SourceArgs {
     /// A snapshot or a copy of a member's database, as a file or s3://BUCKET/KEY; it may be
     /// compressed or encrypted. A directory or s3://BUCKET/PREFIX/ stands for its newest snapshot
-    #[arg(value_name = "FILE", value_parser = store_args::read_location_parser())]
-    pub(super) file: SnapshotLocation,
+    #[arg(value_name = "FILE", required = true, value_parser = store_args::read_location_parser())]
+    file: Option<SnapshotLocation>,
 
     /// The moment of a continuous backup to use: a time such as 2026-02-03T14:05:00Z, a revision,
     /// or latest
@@ -66,10 +66,20 @@ impl SourceArgs {
         self.unpack.identity.is_some()
     }
 
+    pub(super) fn has_moment(&self) -> bool {
+        self.at.is_some()
+    }
+
+    /// Only `restore --files-only` may be given no location.
+    pub(super) fn location(&self) -> Result<&SnapshotLocation, CliError> {
+        let missing = || CliError::usage("no backup is named");
+        self.file.as_ref().ok_or_else(missing)
+    }
+
     fn request(&self) -> Result<SourceRequest, CliError> {
         Ok(SourceRequest {
-            location: self.file.clone(),
-            store: self.store.access([&self.file])?,
+            location: self.location()?.clone(),
+            store: self.store.access([self.location()?])?,
             identity: self.unpack.identity.clone(),
             scratch: self.unpack.scratch.clone(),
         })

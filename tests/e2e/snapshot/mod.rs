@@ -18,7 +18,7 @@ mod save;
 mod save_concurrent;
 mod schedule;
 mod store;
-mod store_server;
+pub(crate) mod store_server;
 mod store_tls;
 mod timer;
 mod v2_keys;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::env;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -12,14 +12,15 @@ use std::time::{Duration, Instant};
 
 use etcdha_testbed::run;
 
+use crate::kubernetes::masters::Masters;
 use crate::support::TIMEOUT;
 
-pub(super) const KEY_ID: &str = "AKIDETCDHA";
-pub(super) const SECRET: &str = "a-secret-of-the-tests";
+pub(crate) const KEY_ID: &str = "AKIDETCDHA";
+pub(crate) const SECRET: &str = "a-secret-of-the-tests";
 const BUCKET: &str = "etcd";
 
 /// A server with one empty bucket, which is killed on drop.
-pub(super) struct StoreServer {
+pub(crate) struct StoreServer {
     root: PathBuf,
     address: SocketAddr,
     child: Option<Child>,
@@ -31,7 +32,7 @@ impl StoreServer {
     }
 
     /// The same at another address of this machine, which test hosts can reach.
-    pub(super) fn start_at(directory: &Path, address: IpAddr) -> Self {
+    fn start_at(directory: &Path, address: IpAddr) -> Self {
         let free = TcpListener::bind((address, 0)).unwrap();
         let address = free.local_addr().unwrap();
         drop(free);
@@ -43,6 +44,15 @@ impl StoreServer {
         server.start_again();
         server.request(&["--request", "PUT"], "");
         server
+    }
+
+    /// Starts a server that the hosts of this cluster can reach.
+    pub(crate) fn beside(masters: &Masters, host: &str) -> Self {
+        // Connecting sends nothing; it only selects the machine's address on the hosts' network.
+        let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+        socket.connect((masters.host(host).address(), 22)).unwrap();
+        let scratch = masters.bed.scratch().unwrap();
+        Self::start_at(&scratch, socket.local_addr().unwrap().ip())
     }
 
     pub(super) fn start_again(&mut self) {
@@ -107,12 +117,12 @@ impl StoreServer {
         }
     }
 
-    pub(super) fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// The environment variables that a client needs to reach it.
-    pub(super) fn variables(&self) -> [(&'static str, String); 3] {
+    pub(crate) fn variables(&self) -> [(&'static str, String); 3] {
         [
             ("AWS_ENDPOINT_URL", format!("http://{}", self.address)),
             ("AWS_ACCESS_KEY_ID", KEY_ID.to_owned()),

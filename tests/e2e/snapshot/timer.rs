@@ -3,7 +3,6 @@
 //! The commands and units are taken from the pages, and an operator who is not root runs them.
 
 use std::fs::{self, File};
-use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
@@ -167,11 +166,7 @@ fn the_drill_of_the_guide_passes(host: &Host) {
 }
 
 fn a_store_gets_a_snapshot_of_each_host(cluster: &Masters, install: &str) -> StoreServer {
-    // Connecting sends nothing; it only selects the machine's address on the hosts' network.
-    let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-    socket.connect((cluster.host("e1").address(), 22)).unwrap();
-    let scratch = cluster.bed.scratch().unwrap();
-    let store = StoreServer::start_at(&scratch, socket.local_addr().unwrap().ip());
+    let store = StoreServer::beside(cluster, "e1");
     let variables = store.variables().map(|(key, it)| format!("{key}={it}\n"));
     let operator = cluster.operator();
     operator.write("s3.env", &variables.concat()).unwrap();

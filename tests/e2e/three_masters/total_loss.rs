@@ -1,8 +1,10 @@
 //! `restore` after all masters are lost, while a worker keeps its pod.
 
 use std::fs;
+use std::process::Command;
+use std::time::Duration;
 
-use etcdha_testbed::wait;
+use etcdha_testbed::{run, wait};
 use serde_json::Value;
 
 use super::apply::{
@@ -15,10 +17,10 @@ use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
 
 const PAGE: &str = "emergency/all-masters-lost.md";
-const APISERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
+pub(super) const APISERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 
 /// What must outlive the masters.
-struct Before {
+pub(super) struct Before {
     container: String,
     token: String,
 }
@@ -49,7 +51,7 @@ fn restore(masters: &Masters, command: &str) -> Value {
     result
 }
 
-fn refused(masters: &Masters, code: i32, command: &str, text: &str) {
+pub(super) fn refused(masters: &Masters, code: i32, command: &str, text: &str) {
     let arguments = [words(command), vec!["--yes"]].concat();
     let output = masters.run_expecting(code, &arguments).stderr;
     assert!(output.contains(text), "{output}");
@@ -94,7 +96,7 @@ fn back_up(masters: &Masters) -> Before {
 }
 
 /// A stock master without an endpoint, with a flag that kubeadm does not know of, and a worker.
-fn stock(names: &[&str]) -> (Masters, Before) {
+pub(super) fn stock(names: &[&str]) -> (Masters, Before) {
     let masters = with_encryption(names);
     let m1 = masters.host("m1");
     masters.join().worker(masters.host("w1")).unwrap();
@@ -112,7 +114,7 @@ fn stock(names: &[&str]) -> (Masters, Before) {
 }
 
 /// Checks that the cluster has exactly these Nodes, and that it is the old one.
-fn is_back(masters: &Masters, before: &Before, nodes: &[&str]) {
+pub(super) fn is_back(masters: &Masters, before: &Before, nodes: &[&str]) {
     let through = nodes[0];
     let list = ["get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"];
     let listed = masters.kubectl(through).run(&list).unwrap().stdout;
@@ -206,6 +208,64 @@ fn a_single_master_comes_back_on_its_host_and_then_as_three_others() {
 }
 
 #[test]
+fn after_kubeadm_reset_the_continuous_backup_brings_back_the_last_writes() {
+    let (masters, before) = &stock(&["m1", "w1"]);
+    let m1 = masters.host("m1");
+    let key = fs::read_to_string(masters.file("backup.key")).unwrap();
+    let recipient = key.lines().find_map(|it| it.strip_prefix("# public key: "));
+    let declared = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
+    let backup = format!(
+        "backup: {{location: /srv/backups, continuous: true, recipients: [{}]}}\n",
+        recipient.unwrap()
+    );
+    fs::write(masters.file("etcdha.yaml"), declared + &backup).unwrap();
+    masters.run_expecting(0, &["apply", "--yes"]);
+    let recent = words("create configmap recent");
+    masters.kubectl("m1").run(&recent).unwrap();
+    // A segment is closed after ten seconds.
+    std::thread::sleep(Duration::from_secs(13));
+
+    m1.check(&["kubeadm", "reset", "--force"]).unwrap();
+    let mut copy = Command::new("cp");
+    copy.args(["-r", "--no-preserve=mode"])
+        .arg(m1.path("/srv/backups"));
+    run(copy.arg(masters.file("copied"))).unwrap();
+    let command = documented(0).replace("backups/", "copied/");
+    m1.write("/var/lib/etcd/left", "").unwrap();
+    refused(masters, 3, &command, "/var/lib/etcd on m1 is not empty");
+    m1.check(&["rm", "/var/lib/etcd/left"]).unwrap();
+    let other_release = "#!/bin/sh\necho v1.29.0\n";
+    let kubeadm = m1
+        .check(&["sh", "-c", "command -v kubeadm"])
+        .unwrap()
+        .stdout;
+    m1.write("/tmp/kubeadm", other_release).unwrap();
+    m1.check(&["chmod", "755", "/tmp/kubeadm"]).unwrap();
+    m1.check(&["mount", "--bind", "/tmp/kubeadm", kubeadm.trim()])
+        .unwrap();
+    refused(masters, 3, &command, "[release-differs]");
+    m1.check(&["umount", kubeadm.trim()]).unwrap();
+    assert!(!m1.path("/etc/kubernetes/pki/ca.key").exists());
+
+    assert!(restore(masters, &command)["moment"]["revision"].is_i64());
+    masters.kubectl("m1").get_json(&recent[1..]).unwrap();
+    m1.check(&words("systemctl is-active etcdha-follow"))
+        .unwrap();
+    is_back(masters, before, &["m1", "w1"]);
+
+    edit(masters, "etcdha.yaml", &backup, "");
+    masters.run_expecting(0, &["apply", "--yes"]);
+    assert!(
+        !m1.path("/etc/systemd/system/etcdha-follow.service")
+            .exists()
+    );
+    assert!(
+        !m1.path("/etc/systemd/system/etcdha-snapshot.timer")
+            .exists()
+    );
+}
+
+#[test]
 fn killed_in_every_step_the_same_command_finishes() {
     // Further masters would only add steps of `apply`, which has such a test of its own.
     let (masters, before) = &stock(&["m1", "m2", "w1"]);
@@ -257,6 +317,44 @@ fn with_an_external_etcd_the_masters_and_the_members_come_back() {
     restore(masters, &documented(0));
     assert!(masters.kubectl("m1").get_json(&later).is_err());
     is_back(masters, before, &["m1", "w1"]);
+
+    // The apiserver lives, and has cached what the backup lacks.
+    let lost = ["configmap", "lost"];
+    masters
+        .kubectl("m1")
+        .run(&words("create configmap lost"))
+        .unwrap();
+    lose_members();
+    restore(masters, &documented(0));
+    assert!(masters.kubectl("m1").get_json(&lost).is_err());
+    masters.run_expecting(0, &["status"]);
+
+    // An etcd that has begun again would show the kubelets an empty cluster.
+    let start_empty =
+        "systemctl stop etcd && rm -r /var/lib/etcd/* && sed -i s/existing/new/ /etc/etcd/*.env";
+    lose_master();
+    for name in members {
+        masters
+            .host(name)
+            .check(&["sh", "-c", start_empty])
+            .unwrap();
+    }
+    for name in members {
+        masters
+            .host(name)
+            .check(&words("systemctl start --no-block etcd"))
+            .unwrap();
+    }
+    wait::until("the empty etcd", READY, || {
+        masters.run_quietly(&["member", "list"])
+    })
+    .unwrap();
+    refused(
+        masters,
+        3,
+        &documented(0),
+        "does not have the cluster's data",
+    );
 
     // Without the masters in the file, it is an etcd without Kubernetes.
     masters.host("m1").power_off().unwrap();

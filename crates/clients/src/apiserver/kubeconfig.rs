@@ -133,6 +133,14 @@ impl Kubeconfig {
         })
     }
 
+    /// The CA, unless it is in a file of its own.
+    pub fn embedded_ca(&self) -> Option<&[u8]> {
+        match &self.ca {
+            Material::Inline(bytes) => Some(bytes),
+            Material::File(_) => None,
+        }
+    }
+
     /// Returns the credentials, loading any files with `read`.
     ///
     /// # Errors

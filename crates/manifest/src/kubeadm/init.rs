@@ -107,6 +107,11 @@ impl InitConfig {
         Ok(())
     }
 
+    /// Sets the name of the master's Node, which goes into its certificates.
+    pub fn set_node_name(&mut self, name: &str) {
+        self.init["nodeRegistration"]["name"] = name.into();
+    }
+
     /// Lets kubeadm apply the patches in this directory to the manifests that it writes.
     pub fn use_patches(&mut self, directory: &str) {
         self.init["patches"] = json!({"directory": directory});

@@ -76,6 +76,26 @@ impl FirstMember {
     }
 }
 
+impl InitFiles {
+    /// Runs `kubeadm init` with these arguments, while the host has the configuration and patches.
+    pub(super) fn call(
+        &self,
+        node: &Node,
+        args: &[&str],
+        progress: &dyn Fn(Progress),
+    ) -> Result<(), StepError> {
+        let path_of = |(name, _): &(String, String)| format!("{}/{name}", KubeadmJoin::PATCHES);
+        let paths: Vec<_> = self.patches.iter().map(path_of).collect();
+        let patches = paths.iter().zip(&self.patches);
+        let patches = patches.map(|(path, (_, text))| (path.as_str(), text.as_bytes()));
+        let config = (KUBEADM_CONFIG, self.config.as_bytes());
+        let contents: Vec<_> = patches.chain([config]).collect();
+        let command = [&["kubeadm", "init"], args, &["--config", KUBEADM_CONFIG]].concat();
+        let call = || tool::run(node, &command, KUBEADM_TIMEOUT, None, progress);
+        tool::with_files(node, &contents, call)
+    }
+}
+
 impl fmt::Debug for InitFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("InitFiles").finish_non_exhaustive()
@@ -125,25 +145,13 @@ impl Operation for KubeadmInit {
     ) -> Result<Outcome, StepError> {
         let node = context.node(on)?;
         let missing = || StepError::Missing("this step has no configuration".into());
-        let InitFiles {
-            config,
-            etcd,
-            patches,
-        } = self.files.get().ok_or_else(missing)?;
-        let path_of = |(name, _): &(String, String)| format!("{}/{name}", KubeadmJoin::PATCHES);
-        let paths: Vec<_> = patches.iter().map(path_of).collect();
-        let patches = paths.iter().zip(patches);
-        let patches = patches.map(|(path, (_, text))| (path.as_str(), text.as_bytes()));
-        let contents: Vec<_> = patches
-            .chain([(KUBEADM_CONFIG, config.as_bytes())])
-            .collect();
+        let input = self.files.get().ok_or_else(missing)?;
         let ignored = self.ignored_checks.join(",");
         let ignored = format!("--ignore-preflight-errors={ignored}");
         let kubeadm = |args: &[&str]| {
-            let mut command = [&["kubeadm", "init"], args, &["--config", KUBEADM_CONFIG]].concat();
-            command.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
-            let call = || tool::run(node, &command, KUBEADM_TIMEOUT, None, progress);
-            tool::with_files(node, &contents, call)
+            let mut args = args.to_vec();
+            args.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
+            input.call(node, &args, progress)
         };
         match self.part {
             InitPart::Preflight => {
@@ -152,7 +160,7 @@ impl Operation for KubeadmInit {
             InitPart::Ca => kubeadm(&["phase", "certs", "ca"])?,
             InitPart::Cluster | InitPart::Restored => {
                 write(node, Self::UNFINISHED, "")?;
-                etcd.iter().try_for_each(|member| member.install(node))?;
+                input.etcd.iter().try_for_each(|it| it.install(node))?;
                 let created = kubeadm(&["--skip-token-print", "--skip-certificate-key-print"]);
                 created.map_err(|error| explain(context, [on], APISERVER, error))?;
                 files::remove(node.path(Self::UNFINISHED))?;

@@ -39,6 +39,7 @@ mod kube_proxy;
 mod kubeadm_init;
 mod kubeadm_join;
 mod kubeadm_reset;
+mod kubeadm_write;
 mod make_ca;
 mod make_leaves;
 mod make_requests;
@@ -150,6 +151,7 @@ pub use keep_directory::KeepDirectory;
 pub use kubeadm_init::{FirstMember, InitFiles, InitPart, KubeadmInit};
 pub use kubeadm_join::{JoinPart, KubeadmJoin};
 pub use kubeadm_reset::KubeadmReset;
+pub use kubeadm_write::KubeadmWrite;
 pub use make_ca::CaIssue;
 pub use make_leaves::{LeafIssue, LeafParams, MakeLeaves};
 pub use make_requests::{MakeRequests, RequestIssue};
@@ -359,6 +361,8 @@ actions! {
     CopySecret(CopySecret),
     /// Writes files that only this run has in memory.
     PutFiles(PutFiles),
+    /// Has kubeadm write a file that a master has lost.
+    KubeadmWrite(KubeadmWrite),
     /// Installs the running etcdha.
     InstallProgram(InstallProgram),
     /// Installs programs, units and configuration from packages.

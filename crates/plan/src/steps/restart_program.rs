@@ -1,6 +1,7 @@
 //! Restarts a static pod or a service as it is, so that it reads its certificates again.
 //!
-//! It checks no quorum. For a member it is planned only when an expired CA has ended the cluster.
+//! It checks no quorum. For a member it is planned only when that accepts no new connections,
+//! because its CA has expired or its certificates were deleted.
 
 use std::fmt;
 use std::path::PathBuf;

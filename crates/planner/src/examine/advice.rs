@@ -217,6 +217,7 @@ mod tests {
                     kubelet_logged: None,
                 }],
                 is_kubelet_stopped: false,
+                lost_files: Vec::new(),
             });
         }
         assert!(advice(&found).ends_with("cluster file, then: etcdha apply"));

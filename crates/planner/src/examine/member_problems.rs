@@ -91,7 +91,7 @@ fn outage(row: &MemberRow) -> Option<Finding> {
         return Some(Finding::new(FindingId::MemberDown, message).on(row.name_in_commands()));
     };
     let message = format!("{name} runs, but can't be asked: {why}");
-    let finding = Finding::new(FindingId::MemberRejectsClient, message);
+    let finding = Finding::new(FindingId::MemberRejectsClient, message).on(row.name_in_commands());
     // A missing user concerns all members, so its advice is given once.
     Some(if rejection.is_about_user() {
         finding

@@ -2,12 +2,14 @@
 //!
 //! This needs neither etcd nor an apiserver, so it also works while both are down.
 
+use std::path::PathBuf;
+
 use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
 use etcdha_inventory::{HostFacts, Inventory, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::ClusterSpec;
+use etcdha_model::{ClusterSpec, NodeName, counted};
 
-use crate::findings::{Danger, Finding, FindingId};
+use crate::findings::{Danger, Finding, FindingId, Fix};
 
 /// Parts of the messages with which a scheduler or a controller manager exits because the API was
 /// away. The kubelet restarts it, and nothing has to be corrected.
@@ -78,11 +80,15 @@ pub fn evaluate(masters: &[MasterPods], are_all_seen: bool) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     for master in masters {
+        findings.extend(lost_files(master, masters, are_all_seen));
         let mut is_kubelet_named = false;
         for pod in &master.pods {
             let Some(mut finding) = cause(master, pod) else {
                 continue;
             };
+            if finding.id == FindingId::ManifestMissing {
+                finding.fix = Some(for_manifest(master, masters, pod.component));
+            }
             if finding.id != FindingId::KubeletStopped {
                 finding = finding.about(pod.component.name());
             } else if std::mem::replace(&mut is_kubelet_named, true) {
@@ -154,16 +160,79 @@ fn cause(master: &MasterPods, pod: &PodFacts) -> Option<Finding> {
 }
 
 fn missing_manifest(master: &MasterPods, component: Component) -> Finding {
-    let name = &master.name;
-    let message = format!("{name}: {} does not exist", component.manifest());
-    let phase = component.name().trim_start_matches("kube-");
-    // Without its configuration, kubeadm would write default flags, and so drop settings such as
-    // the encryption of Secrets.
-    let fix = format!(
-        "on {name}, put that file back, or write it again with the configuration that the cluster \
+    let message = format!("{}: {} does not exist", master.name, component.manifest());
+    Finding::new(FindingId::ManifestMissing, message)
+}
+
+fn lost_files(master: &MasterPods, masters: &[MasterPods], are_all_seen: bool) -> Option<Finding> {
+    let (first, others) = master.lost_files.split_first()?;
+    let others = match others.len() {
+        0 => String::new(),
+        count => format!(" and {}", counted(count, "other file")),
+    };
+    let (name, first) = (&master.name, first.display());
+    let message =
+        format!("{name} lacks {first}{others}, without which its control plane can't start");
+    let mut finding = Finding::new(FindingId::FilesLost, message).on(master.name.as_str());
+    finding.fix = Some(put_back(master, masters, false));
+    let mut set_up = masters.iter().filter(|it| !it.pods.is_empty());
+    if are_all_seen && set_up.all(|it| !it.lost_files.is_empty()) {
+        finding.danger = Danger::Critical;
+    }
+    Some(finding)
+}
+
+/// Without its configuration, kubeadm would write default flags, and so drop settings such as the
+/// encryption of Secrets.
+fn for_manifest(master: &MasterPods, masters: &[MasterPods], component: Component) -> Fix {
+    let command = put_back(master, masters, true);
+    if has_source(master, masters) {
+        return command;
+    }
+    let (name, phase) = (&master.name, component.name().trim_start_matches("kube-"));
+    Fix::action(format!(
+        "{command}; without a backup, write it on {name} with the configuration that the cluster \
          was created with: kubeadm init phase control-plane {phase} --config FILE"
-    );
-    Finding::new(FindingId::ManifestMissing, message).with_fix(fix)
+    ))
+}
+
+/// Returns true if another master has all its files.
+fn has_source(master: &MasterPods, masters: &[MasterPods]) -> bool {
+    let is_valid = |pod: &PodFacts| matches!(pod.manifest, Manifest::Valid(_));
+    let mut others = masters.iter().filter(|it| it.name != master.name);
+    others.any(|it| it.lost_files.is_empty() && !it.pods.is_empty() && it.pods.iter().all(is_valid))
+}
+
+/// Returns the command that gives a master its lost files. It needs a backup unless another master
+/// has them, or they are certificates and kubeconfigs that can be issued again.
+fn put_back(master: &MasterPods, masters: &[MasterPods], lacks_manifest: bool) -> Fix {
+    let is_issued = |path: &PathBuf| {
+        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+        name == "apiserver"
+            || name.ends_with("-client")
+            || path.extension() == Some("conf".as_ref())
+    };
+    if has_source(master, masters)
+        || (!lacks_manifest && !master.pods.is_empty() && master.lost_files.iter().all(is_issued))
+    {
+        Fix::action("etcdha restore --files-only")
+    } else {
+        Fix::action("etcdha restore BACKUP --identity FILE --files-only")
+    }
+}
+
+/// Returns that command for a master whose member lacks its manifest or its certificates. Returns
+/// `None` for a host without a control plane.
+pub(super) fn put_back_for_member(inventory: &Inventory, name: &NodeName) -> Option<Fix> {
+    let masters = inventory.hosts.iter().filter_map(|host| host.pods.known());
+    let masters: Vec<_> = masters.cloned().collect();
+    let master = masters.iter().find(|it| it.name == *name)?;
+    let is_kubeadms = !master.lost_files.is_empty()
+        || master
+            .pods
+            .iter()
+            .any(|it| it.component == Component::Scheduler);
+    (is_kubeadms && inventory.host(name)?.can_run()).then(|| put_back(master, &masters, true))
 }
 
 #[cfg(test)]
@@ -189,7 +258,27 @@ mod tests {
             name: name.parse().unwrap(),
             pods: Component::ALL.map(pod).into(),
             is_kubelet_stopped: false,
+            lost_files: Vec::new(),
         }
+    }
+
+    #[test]
+    fn lost_files_need_a_backup_unless_a_master_has_them_or_they_can_be_issued() {
+        let advice = |lost: &str, others: &[MasterPods]| {
+            let mut master = healthy("m1");
+            master.lost_files.push(lost.into());
+            let finding = evaluate(&[&[master], others].concat(), true).remove(0);
+            (finding.danger, finding.fix.unwrap().to_string())
+        };
+        let plain = "etcdha restore --files-only";
+        let from_backup = "etcdha restore BACKUP --identity FILE --files-only";
+        let other = [healthy("m2")];
+        assert_eq!(advice("/sa.key", &other), (Danger::Warning, plain.into()));
+        assert_eq!(
+            advice("/sa.key", &[]),
+            (Danger::Critical, from_backup.into())
+        );
+        assert_eq!(advice("/apiserver.key", &[]).1, plain);
     }
 
     #[test]

@@ -24,7 +24,8 @@ enum Link {
 }
 
 /// The faults that a master's host shows about one of its pods.
-const POD_FAULTS: [FindingId; 6] = [
+const POD_FAULTS: [FindingId; 7] = [
+    FindingId::FilesLost,
     FindingId::ManifestMissing,
     FindingId::ManifestInvalid,
     FindingId::KubeletStopped,
@@ -48,12 +49,19 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
             if_critical(&[Id::NoQuorum]),
         ]
         .concat(),
-        Id::NoQuorum | Id::EtcdUnreachable => {
-            if_critical(&[Id::MemberFault, Id::EtcdNotSetUp, Id::HostUnreachable])
+        Id::NoQuorum | Id::EtcdUnreachable => if_critical(&[
+            Id::MemberFault,
+            Id::EtcdNotSetUp,
+            Id::HostUnreachable,
+            Id::FilesLost,
+        ]),
+        Id::NoLeader => etcd_outage,
+        Id::ComponentExits | Id::ComponentNotRunning | Id::ApiserverLogsError => {
+            [same_subject(&[Id::FilesLost]), etcd_outage].concat()
         }
-        Id::NoLeader | Id::ComponentExits | Id::ComponentNotRunning | Id::ApiserverLogsError => {
-            etcd_outage
-        }
+        Id::MemberRejectsClient => same_subject(&[Id::MemberFault]),
+        Id::MemberFault => same_subject(&[Id::FilesLost]),
+        Id::CertificateRule(Rule::MissingFile) => always(Id::FilesLost),
         Id::ApiserverDown => [
             same_subject(&POD_FAULTS),
             same_subject(&[Id::HostUnreachable, Id::MemberDown]),
@@ -66,7 +74,7 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
             same_subject(&POD_FAULTS),
         ]
         .concat(),
-        Id::EtcdQuorum => always(Id::MemberDown),
+        Id::EtcdQuorum => linked(Link::Always, &[Id::MemberDown, Id::MemberRejectsClient]),
         Id::EndpointNotRedundant => linked(Link::Always, &[Id::MemberDown, Id::ApiserverDown]),
         Id::KubernetesNotChecked => if_critical(&[Id::ApiserverDown]),
         Id::EvenVoters => linked(Link::Always, &[Id::LeftoverEntry, Id::VoteDiffers]),

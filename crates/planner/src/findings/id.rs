@@ -174,6 +174,9 @@ finding_ids! {
     RestartPending "restart-pending" Etcd Notice;
     /// Something about the members could not be checked.
     EtcdNotChecked "etcd-not-checked" Etcd Notice;
+    /// A master lacks a certificate, a key or another file that its control plane needs. This is
+    /// critical if all masters do.
+    FilesLost "files-lost" Kubernetes Warning;
     /// A master lacks the manifest of a control plane pod.
     ManifestMissing "manifest-missing" Kubernetes Warning;
     /// The manifest of a control plane pod can't be parsed, so the kubelet does not run it.

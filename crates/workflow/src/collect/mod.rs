@@ -19,7 +19,7 @@ mod member_host;
 pub(crate) mod moving;
 pub(crate) mod next_start;
 mod operator;
-mod pods;
+pub(crate) mod pods;
 pub(crate) mod repointing;
 pub(crate) mod schedules;
 mod tls_files;

@@ -11,9 +11,12 @@ use etcdha_host::{stat, systemd};
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
 use etcdha_manifest::flags::Program;
-use etcdha_manifest::kubeadm::component::Component;
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::pod::StaticPod;
-use etcdha_plan::logged_by_pod;
+use etcdha_plan::{KUBELET_CONF, logged_by_pod};
+
+use crate::hosts::kubelet::KUBELET_CERTIFICATE;
+use crate::hosts::pod_files::lacking_files;
 
 /// The kubelet tries a pod again at least every five minutes, so this covers its last attempts.
 const JOURNAL_AGE: Duration = Duration::from_secs(15 * 60);
@@ -27,6 +30,7 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
         name: node.name.clone(),
         pods: Vec::new(),
         is_kubelet_stopped: false,
+        lost_files: Vec::new(),
     };
     let (found, mut copies) = manifests(node)?;
     for (component, manifest) in expected_pods(node, found)? {
@@ -43,6 +47,15 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
             kubelet_logged: None,
         });
     }
+    if node.host.can_run() {
+        let manifests = master.pods.iter().map(|it| (it.component, &it.manifest));
+        let pods = read_pods(node, manifests)?;
+        master.lost_files = lacking_files(node, &pods)?.into_iter().collect();
+        if !stat::exists(node.path(KUBELET_CONF))? && stat::exists(node.path(KUBELET_CERTIFICATE))?
+        {
+            master.lost_files.push(KUBELET_CONF.into());
+        }
+    }
     let is_absent = |pod: &PodFacts| pod.process == Process::Absent;
     if master.pods.iter().any(is_absent) && systemd::is_controllable(&node.host)? {
         master.is_kubelet_stopped = systemd::is_stopped(&node.host, "kubelet")?;
@@ -55,6 +68,36 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
         }
     }
     Ok(master)
+}
+
+/// Reads the pods of those manifests that have kubeadm's form.
+fn read_pods<'a>(
+    node: &Node,
+    manifests: impl Iterator<Item = (Component, &'a Manifest)>,
+) -> Result<Vec<ComponentPod>, FileError> {
+    let mut pods = Vec::new();
+    for (component, manifest) in manifests {
+        if let Manifest::Valid(path) = manifest {
+            let bytes = node.read(path)?.unwrap_or_default();
+            pods.extend(ComponentPod::parse(component, &bytes));
+        }
+    }
+    Ok(pods)
+}
+
+/// Returns a master's pods, and the components for which it has neither a manifest nor a service.
+pub(crate) fn present_and_missing(
+    node: &Node,
+) -> Result<(Vec<ComponentPod>, Vec<Component>), FileError> {
+    let (found, _) = manifests(node)?;
+    let mut missing = Vec::new();
+    for (component, manifest) in Component::ALL.into_iter().zip(&found) {
+        if *manifest == Manifest::Missing && process(node, component)? != Process::RunsAsService {
+            missing.push(component);
+        }
+    }
+    let pods = read_pods(node, Component::ALL.into_iter().zip(&found))?;
+    Ok((pods, missing))
 }
 
 /// Returns the pods that the host should run, each with the state of its manifest.

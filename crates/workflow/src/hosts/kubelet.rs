@@ -19,6 +19,9 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::hosts::files::{environment_of, removal};
 
+/// The client certificate that the kubelet of a node which has joined renews by itself.
+pub(crate) const KUBELET_CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";
+
 /// A certificate from the controller manager is valid from this long before it was signed
 /// (`Backdate` in Kubernetes' `pkg/controller/certificates/signer/signer.go`).
 const BACKDATE: SignedDuration = SignedDuration::from_mins(5);

@@ -9,7 +9,8 @@ use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_inventory::nodes::SharedFiles;
-use etcdha_manifest::kubeadm::component::ComponentPod;
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_model::PkiSpec;
 
 /// Adds what a pod reads. `pki` is kubeadm's directory for certificates.
 pub(crate) fn add_pod(
@@ -101,4 +102,33 @@ fn sockets_at(source: &Node, volume: &Path) -> Result<Vec<PathBuf>, FileError> {
         }
     }
     Ok(sockets)
+}
+
+/// Returns the files that these pods can't start without, and that the master does not have.
+pub(crate) fn lacking_files(
+    node: &Node,
+    pods: &[ComponentPod],
+) -> Result<BTreeSet<PathBuf>, FileError> {
+    let pki = certificates_dir(pods);
+    let needed: BTreeSet<_> = pods.iter().flat_map(|pod| pod.needed_files(&pki)).collect();
+    let mut lacking = BTreeSet::new();
+    for path in needed {
+        if !stat::exists(node.path(&path))? {
+            lacking.insert(path);
+        }
+    }
+    Ok(lacking)
+}
+
+/// Returns the directory in which the master of these pods has Kubernetes' CA.
+pub(crate) fn certificates_dir(pods: &[ComponentPod]) -> PathBuf {
+    let named = pods.iter().find_map(ComponentPod::certificates_dir);
+    named.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into())
+}
+
+/// Returns true for the name of a manifest that is neither kubeadm's nor etcdha's.
+pub(crate) fn is_foreign_manifest(name: &str) -> bool {
+    let stem = name.trim_end_matches(".yaml");
+    let is_component = Component::ALL.iter().any(|known| known.name() == stem);
+    !is_component && stem != "etcd" && !stem.starts_with("etcdha")
 }

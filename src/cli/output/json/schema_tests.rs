@@ -38,7 +38,7 @@ fn schema() -> Value {
         SnapshotHashKv SnapshotInspection SnapshotList SnapshotPruning
         SnapshotRestore SnapshotSavePlan SnapshotSaved SnapshotStatus BackupKey
         SnapshotVerification SystemdUnit TopologyMoveResult UndoPlan
-        SnapshotExtraction RebuildResult
+        SnapshotExtraction RebuildResult FileRestoreResult
         Version History Lint
     ];
     kinds.push(("Plan", generator.subschema_for::<v1::PhasedPlan>()));

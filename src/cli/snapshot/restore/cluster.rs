@@ -13,7 +13,7 @@ use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
 use etcdha_workflow::{Cluster, Refusal};
 
-use super::super::source;
+use super::super::{moment, source};
 use super::cluster_report::ClusterRestoreReport;
 use super::rebuild::{self, RebuildArgs};
 use super::request::{absolute, absolute_location};
@@ -23,6 +23,7 @@ use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
+use crate::cli::output::json::v1;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
@@ -58,13 +59,11 @@ pub(super) fn run(
     };
     let mut request = request(args, spec)?;
     request.snapshot = absolute_location(&source.location)?;
-    request.opened = Some(source.file);
+    request.opened = Some(source.file.clone());
     let may_raise_bump = args.bump_revision.is_none();
-    ClusterRestore::plan(request, may_raise_bump, &args.etcd, output)?.apply(
-        args.change,
-        session,
-        output,
-    )
+    let mut restore = ClusterRestore::plan(request, may_raise_bump, &args.etcd, output)?;
+    restore.moment = moment::document(&source);
+    restore.apply(args.change, session, output)
 }
 
 /// A planned cluster restore.
@@ -75,6 +74,8 @@ pub(in crate::cli) struct ClusterRestore {
     pub(in crate::cli) planned: PlannedRestore,
     /// For a recovery: whether the snapshot is certain to contain every acknowledged write.
     pub(in crate::cli) is_complete: Option<bool>,
+    /// The moment of a continuous backup that is restored.
+    moment: Option<v1::ChosenMoment>,
 }
 
 impl ClusterRestore {
@@ -119,6 +120,7 @@ impl ClusterRestore {
             access,
             planned,
             is_complete: None,
+            moment: None,
         })
     }
 
@@ -160,7 +162,7 @@ impl ClusterRestore {
                 ClusterRestoreReport::applied(request, &planned, &applied, restores)?
             }
         };
-        report.is_complete = self.is_complete;
+        (report.is_complete, report.moment) = (self.is_complete, self.moment);
         output.emit(&report)?;
         Ok(ExitCode::Done)
     }
@@ -212,7 +214,7 @@ fn request(args: &CommonArgs, spec: Cluster) -> Result<ClusterRestoreRequest, Cl
     ensure_members_remain(&spec, &args.without)?;
     let kubeconfig = args.kubeconfig.as_deref().map(absolute).transpose()?;
     Ok(ClusterRestoreRequest {
-        snapshot: absolute_location(&args.source.file)?,
+        snapshot: absolute_location(args.source.location()?)?,
         opened: None,
         without: args.without.clone(),
         bump: args.bump_revision.unwrap_or(DEFAULT_BUMP),

@@ -25,6 +25,8 @@ pub(super) struct ClusterRestoreReport<'a> {
     receipt: Option<String>,
     /// Only known for a recovery.
     pub(super) is_complete: Option<bool>,
+    /// The moment of a continuous backup that is restored.
+    pub(super) moment: Option<v1::ChosenMoment>,
 }
 
 /// How long it took.
@@ -51,6 +53,7 @@ impl<'a> ClusterRestoreReport<'a> {
                 .collect(),
             receipt: None,
             is_complete: None,
+            moment: None,
         }
     }
 
@@ -138,6 +141,7 @@ impl Report for ClusterRestoreReport<'_> {
             revision: cluster.first_revision,
             hash_kv: cluster.hash_kv,
             complete: self.is_complete,
+            moment: self.moment.clone(),
             members: members
                 .map(|member| v1::RestoredClusterMember {
                     name: member.on.to_string(),

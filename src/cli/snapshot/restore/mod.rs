@@ -2,6 +2,7 @@
 
 mod cluster;
 mod cluster_report;
+mod lost_files;
 mod rebuild;
 mod report;
 mod request;
@@ -213,21 +214,35 @@ fn hide_flags_for_clusters(flag: Arg) -> Arg {
 /// If all masters are bare hosts, it rebuilds them from the files that were saved with the snapshot,
 /// and the workers keep their pods. It then also brings back the cluster file, if you have none.
 ///
-/// Everything that was written after the backup is lost. If a member's disk is left, `etcdha
-/// recover` may lose nothing.
+/// If masters have lost files such as certificates or manifests, but not their data, it only puts
+/// those files back, from another master or from the backup.
+///
+/// Otherwise, everything that was written after the backup is lost. If a member's disk is left,
+/// `etcdha recover` may lose nothing.
 ///
 /// Examples:
 ///   $ etcdha restore /var/backups/etcd/
 ///   $ etcdha restore etcd.db --without m3
+///   $ etcdha restore --files-only
 ///   $ etcdha restore s3://etcd-backups/prod/ --identity backup.key --member m4=10.0.0.14
 ///
 /// Exit codes: 0 restored, now or before; 1 failed and rolled back; 3 refused; 4 failed after
 /// the point of no return, run it again; 5 the backup is damaged, or a problem remains
 #[derive(Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_args(make_backup_optional))]
 pub(in crate::cli) struct RestoreClusterArgs {
     #[command(flatten)]
     common: CommonArgs,
+
+    /// Only put back files that masters have lost, and never touch etcd's data; FILE is needed only
+    /// if no other master has them
+    #[arg(
+        long,
+        conflicts_with_all = ["member", "without", "replace_running", "bump_revision", "at"],
+        help_heading = "Behaviour"
+    )]
+    files_only: bool,
+
     #[command(flatten)]
     rebuild: rebuild::RebuildArgs,
 }
@@ -237,7 +252,21 @@ pub(in crate::cli) fn restore_cluster(
     session: &Session,
     output: &Output,
 ) -> Outcome {
+    if !args.rebuild.names_hosts()
+        && let Some(code) = lost_files::run(&args.common, args.files_only, session, output)?
+    {
+        return Ok(code);
+    }
     cluster::run(&args.common, Some(&args.rebuild), session, output)
+}
+
+fn make_backup_optional(argument: Arg) -> Arg {
+    match argument.get_id().as_str() {
+        "file" => argument
+            .required(false)
+            .required_unless_present("files_only"),
+        _ => argument,
+    }
 }
 
 pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {

@@ -28,6 +28,7 @@ use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::packages::PackagesArgs;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
+use crate::cli::snapshot::moment;
 use crate::cli::snapshot::source::{self, OpenError};
 use crate::cli::status::print_control_plane;
 use crate::cli::{cluster_source, etcd};
@@ -47,6 +48,12 @@ pub(super) struct RebuildArgs {
 
     #[command(flatten)]
     packages: PackagesArgs,
+}
+
+impl RebuildArgs {
+    pub(super) fn names_hosts(&self) -> bool {
+        !self.member.is_empty()
+    }
 }
 
 /// Rebuilds the cluster if its hosts are bare. Otherwise it returns the cluster, for an ordinary
@@ -71,7 +78,7 @@ pub(super) fn run(
     let spec = without_lost(&declared, args);
     let mut request =
         crate::cli::apply::request_for(spec, &file.file.path, &args.etcd, args.wait, session)?;
-    let lost = rebuild::find(&request.spec)?;
+    let lost = rebuild::find(&request.spec).map_err(etcd::observe_error)?;
     let Some(lost) = lost.filter(|lost| is_wanted(lost, args, source, session)) else {
         if hosts.is_empty() {
             return Ok(ControlFlow::Continue(declared));
@@ -83,6 +90,10 @@ pub(super) fn run(
     };
     if backup.is_none() {
         backup = open_files()?;
+    }
+    if backup.is_none() && lost.keeps_masters() && hosts.is_empty() {
+        // An ordinary restore says how to set the members up by hand.
+        return Ok(ControlFlow::Continue(declared));
     }
     let backup = backup.ok_or_else(|| CliError::refusal(rebuild::no_files()))?;
     request.packages = rebuilding.packages.open(output)?;
@@ -103,7 +114,9 @@ pub(super) fn run(
         skip_hash_check: args.skip_hash_check,
         allow_newer: args.allow_newer,
     };
-    let code = block_on(Box::pin(plan_and_apply(request, args, session, output)))??;
+    let code = block_on(Box::pin(plan_and_apply(
+        request, source, args, session, output,
+    )))??;
     Ok(ControlFlow::Break(code))
 }
 
@@ -151,6 +164,7 @@ fn stated_digest(source: &Source) -> Option<String> {
 
 async fn plan_and_apply(
     request: RebuildRequest,
+    source: &Source,
     args: &CommonArgs,
     session: &Session,
     output: &Output,
@@ -197,6 +211,7 @@ async fn plan_and_apply(
     session.run.succeeded();
     let mut report = RebuildReport {
         name: spec.name.clone(),
+        moment: snapshot.as_ref().and_then(|_| moment::document(source)),
         snapshot,
         first_revision,
         receipt,
@@ -226,6 +241,7 @@ struct RebuildReport {
     name: String,
     /// `None` if etcd has kept its own data.
     snapshot: Option<String>,
+    moment: Option<v1::ChosenMoment>,
     first_revision: i64,
     /// `None` if there was nothing to do.
     receipt: Option<String>,
@@ -257,6 +273,7 @@ impl Report for RebuildReport {
         v1::RebuildResult {
             result: self.receipt.as_ref().map_or("unchanged", |_| "applied"),
             snapshot: self.snapshot.clone(),
+            moment: self.moment.clone(),
             first_revision: self.first_revision,
             reporting_nodes: nodes.renewed,
             silent_nodes: nodes.silent,
@@ -274,6 +291,10 @@ impl Report for RebuildReport {
         }
         let name = sanitize(&self.name);
         page.line(match (&self.receipt, &self.snapshot) {
+            (None, None) => format!(
+                "The masters of cluster {name} have been rebuilt already, and etcd has kept its \
+                 data. To replace that with the backup, add --replace-running."
+            ),
             (None, _) => format!("Cluster {name} has been rebuilt from this backup already."),
             (_, Some(_)) => format!("Cluster {name} is rebuilt from its backup."),
             (_, None) => {

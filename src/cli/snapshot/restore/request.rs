@@ -126,7 +126,7 @@ impl RestoreArgs {
 
     /// Returns the snapshot argument as an absolute path or URL.
     pub(super) fn snapshot(&self) -> Result<PathBuf, CliError> {
-        absolute_location(&self.common.source.file)
+        absolute_location(self.common.source.location()?)
     }
 
     /// Finds the member in the cluster file. `None` if `--initial-cluster` is given and the file

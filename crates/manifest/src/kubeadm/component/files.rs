@@ -86,6 +86,17 @@ impl ComponentPod {
         files
     }
 
+    /// The files that it can't start without: the master's own certificates and kubeconfigs, and
+    /// what its flags name among the certificates or in a read-only volume.
+    pub fn needed_files(&self, certificates_dir: &Path) -> Vec<PathBuf> {
+        let named = self.named_files(certificates_dir).into_iter();
+        let shared =
+            named.filter(|it| it.volume.is_some() || it.path.starts_with(certificates_dir));
+        let values = self.flags.values().flatten().map(PathBuf::from);
+        let own = values.filter(|path| is_own(path, certificates_dir));
+        shared.map(|file| file.path).chain(own).collect()
+    }
+
     /// Returns the file on the host that a configuration file names by `path`, such as the settings
     /// of an admission plugin or a webhook's certificate. `file` is that file's path on the host.
     pub fn file_named_in(

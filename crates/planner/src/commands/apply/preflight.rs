@@ -212,12 +212,15 @@ fn check_node(facts: &ClusterNodes, node: &NodeFacts) -> Result<(), Refusal> {
     let has_manifest = node.has_etcd || node.manifests.contains(&true);
     let (what, fix) = if has_manifest && !node.has_joined() {
         let what = "has manifests of a control plane, but no kubelet.conf";
-        (what, format!("put kubelet.conf back, or {reset}"))
+        (
+            what,
+            format!("put kubelet.conf back with etcdha restore --files-only, or {reset}"),
+        )
     } else if node.member.is_worker() && (has_manifest || node.is_marked()) {
         let fix = format!("take roles: [worker] out of its entry, or {reset}");
         ("is a master, and the cluster file calls it a worker", fix)
     } else if node.is_marked() && node.manifests.contains(&false) {
-        let fix = "put it back, or run there: kubeadm upgrade node phase control-plane";
+        let fix = "put it back: etcdha restore --files-only";
         let what = "is a master, but a manifest of its control plane is missing";
         (what, fix.to_owned())
     } else {

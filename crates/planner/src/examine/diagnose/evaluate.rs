@@ -65,6 +65,10 @@ pub(super) struct Facts {
     is_kubeadms: bool,
     /// True if the key with which etcdha would sign is known to be gone.
     lacks_signing_key: bool,
+    /// True if its host has also lost files of the control plane.
+    has_lost_more: bool,
+    /// The command that puts lost files back, if its host is a master.
+    put_back: Option<Fix>,
     releases: Releases,
     /// The command that gives it the minor release of its data, if it has another one.
     change_of_release: Option<Fix>,
@@ -101,6 +105,11 @@ impl Facts {
             unit: setup.and_then(|setup| setup.unit.clone()),
             is_kubeadms: spec.topology_of(member) == Topology::Stacked,
             lacks_signing_key: inventory.signing_key.is_absent(),
+            has_lost_more: host
+                .pods
+                .known()
+                .is_some_and(|it| !it.lost_files.is_empty()),
+            put_back: crate::examine::pods::put_back_for_member(inventory, &member.name),
             trouble: host.trouble.known()?.clone(),
         })
     }
@@ -176,7 +185,7 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
     if !facts.is_set_up {
         return Some((
             "it has data, but no manifest or unit starts etcd".to_owned(),
-            Remedy::of(Fix::action(put_back_start_file(member, facts))),
+            Remedy::of(put_back_start_file(member, facts)),
         ));
     }
     if let Some(address) = facts.trouble.lost_address {
@@ -227,16 +236,18 @@ fn lost_address(member: &MemberSpec, address: IpAddr) -> (String, Remedy) {
     (format!("the host no longer has {address}"), Remedy::of(fix))
 }
 
-fn put_back_start_file(member: &MemberSpec, facts: &Facts) -> String {
+fn put_back_start_file(member: &MemberSpec, facts: &Facts) -> Fix {
     let name = &member.name;
-    if facts.is_kubeadms {
-        format!(
+    match (&facts.put_back, facts.is_kubeadms) {
+        (Some(fix), true) => fix.clone(),
+        (None, true) => Fix::action(format!(
             "on {name}, put /etc/kubernetes/manifests/etcd.yaml back, or write it again with the \
              configuration that the cluster was created with: kubeadm init phase etcd local \
              --config FILE"
-        )
-    } else {
-        format!("on {name}, put the manifest or unit of etcd back, and start it")
+        )),
+        (_, false) => Fix::action(format!(
+            "on {name}, put the manifest or unit of etcd back, and start it"
+        )),
     }
 }
 
@@ -250,6 +261,11 @@ fn certificate(member: &MemberSpec, facts: &Facts) -> Option<(String, Option<Fix
     };
     let renew = issue(Existing::Renew);
     Some(match fault {
+        CertificateFault::Missing
+            if facts.put_back.is_some() && (facts.has_lost_more || facts.lacks_signing_key) =>
+        {
+            (format!("{path} does not exist"), facts.put_back.clone())
+        }
         // A new CA would lock out the other members and every client.
         CertificateFault::Missing if facts.lacks_signing_key => (
             format!("{path} does not exist"),

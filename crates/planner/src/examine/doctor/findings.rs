@@ -63,6 +63,14 @@ fn is_to_join(inventory: &Inventory, name: &NodeName) -> bool {
 
 /// The rules of `certs check` advise without knowing the cluster, which this takes into account.
 fn fix_of(violation: &check::Finding, report: &Certificates, inventory: &Inventory) -> Fix {
+    let node = violation.location.node.as_ref();
+    let pods = node.and_then(|node| inventory.host(node)?.pods.known());
+    if violation.rule == Rule::MissingFile
+        && let Some(master) = pods.filter(|it| !it.lost_files.is_empty())
+        && let Some(fix) = crate::examine::pods::put_back_for_member(inventory, &master.name)
+    {
+        return fix;
+    }
     match violation.rule {
         Rule::Expired | Rule::ExpiresSoon => {
             let mut expiries = report.expiries.iter();

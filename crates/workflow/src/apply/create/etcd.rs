@@ -5,7 +5,7 @@ use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_inventory::issuance::CaState;
 use etcdha_inventory::nodes::{ClusterNodes, EtcdHost};
-use etcdha_model::{MemberSpec, Topology};
+use etcdha_model::{MemberSpec, NodeName, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
 use etcdha_plan::Plan;
 use etcdha_planner::commands::apply::create::has_cluster;
@@ -39,6 +39,31 @@ pub(in crate::apply) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, Observe
     hosts.into_iter().collect()
 }
 
+/// Observes what `certs gen` needs to give these nodes the certificates that they lack.
+pub(in crate::apply) fn observe_certificates(
+    request: &ApplyRequest,
+    spec: &Cluster,
+    nodes: Vec<NodeName>,
+) -> Result<(CertsRequest, generate::CertsObservation), ObserveError> {
+    let certs = CertsRequest {
+        nodes,
+        destination: CertsDestination::Hosts,
+        kinds: Vec::new(),
+        existing: Existing::ReplaceInvalid,
+        new_keys: false,
+        expiry_threshold: ExpiryThreshold::Days(0),
+        strictness: Strictness::Lenient,
+        passphrase: request.add.passphrase.clone(),
+        spec: spec.clone(),
+    };
+    let found = generate::observe(&certs, Timestamp::now()).map_err(|error| match error {
+        GenError::File(error) => ObserveError::from(error),
+        GenError::Issuing(error) => error.into(),
+        GenError::Host(refusal) => refusal.into(),
+    })?;
+    Ok((certs, found))
+}
+
 /// Plans `certs gen` for the first master and the external members.
 pub(in crate::apply) fn certificates(
     request: &ApplyRequest,
@@ -52,24 +77,8 @@ pub(in crate::apply) fn certificates(
     let own = own_hosts(&spec, external)?
         .iter()
         .map(|host| host.member.name.clone());
-    let certs = CertsRequest {
-        nodes: own
-            .chain(masters.map(|facts| facts.source.clone()))
-            .collect(),
-        destination: CertsDestination::Hosts,
-        kinds: Vec::new(),
-        existing: Existing::ReplaceInvalid,
-        new_keys: false,
-        expiry_threshold: ExpiryThreshold::Days(0),
-        strictness: Strictness::Lenient,
-        passphrase: request.add.passphrase.clone(),
-        spec: spec.clone(),
-    };
-    let mut found = generate::observe(&certs, Timestamp::now()).map_err(|error| match error {
-        GenError::File(error) => ObserveError::from(error),
-        GenError::Issuing(error) => error.into(),
-        GenError::Host(refusal) => refusal.into(),
-    })?;
+    let nodes = own.chain(masters.map(|facts| facts.source.clone()));
+    let (certs, mut found) = observe_certificates(request, &spec, nodes.collect())?;
     // A CA that the file names is never made, except where `apply` itself has said it would be.
     let is_default = |first: &&MemberSpec| spec.pki.ca == Some(declare::ca_of(&spec, first));
     let is_first = !found.observed.has_ca_certificate && external.iter().all(|it| !it.has_data);

@@ -207,7 +207,7 @@ pub(in crate::apply) fn configuration(
         spec: &spec,
         kind: KubeadmKind::Init,
         api: user.api(),
-        node: None,
+        node: Some(&first.name),
     });
     let unusable = |why: String| unusable_config(&spec, &why);
     let rendered = rendered.map_err(|error| unusable(error.to_string()))?;

@@ -18,6 +18,7 @@ use etcdha_planner::member_files::MANIFEST_MODE;
 use crate::apply::observe::{self, no_apiserver};
 use crate::apply::{ApplyRequest, shared_files};
 use crate::hosts::kubelet;
+use crate::hosts::pod_files::is_foreign_manifest;
 use crate::{ObserveError, Refusal};
 
 /// Longest wait for a component that has restarted to renew its lease, in seconds.
@@ -94,11 +95,7 @@ fn read_host(
     }
     model.kubelet_variables = kubelet::service(node)?.environment();
     model.other_manifests = node.manifests(Path::new(MANIFEST_DIR))?;
-    model.other_manifests.retain(|file| {
-        let stem = file.trim_end_matches(".yaml");
-        let is_component = Component::ALL.iter().any(|known| known.name() == stem);
-        !is_component && stem != "etcd" && !stem.starts_with("etcdha")
-    });
+    model.other_manifests.retain(|it| is_foreign_manifest(it));
     Ok(())
 }
 /// The source serves, so it is preferred. It may be a new master that a killed run has left.
@@ -110,7 +107,7 @@ fn choose(facts: &ClusterNodes) -> Result<&NodeFacts, Refusal> {
         masters.min_by_key(|master| (!master.is_marked(), master.member.name != facts.source));
     best.ok_or_else(|| {
         let what = format!("{} lacks a manifest of its control plane", facts.source);
-        let fix = "put it back, or run there: kubeadm upgrade node phase control-plane";
+        let fix = "put it back: etcdha restore BACKUP --identity FILE --files-only";
         Refusal::new(RefusalId::HostUnexpected, what, fix)
     })
 }

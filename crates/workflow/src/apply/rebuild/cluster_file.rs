@@ -155,11 +155,16 @@ fn with_hosts(mut spec: ClusterSpec, hosts: &[NewHost]) -> Option<ClusterSpec> {
     Some(spec)
 }
 
+/// Returns the cluster as it was declared when the backup was saved.
+pub(super) fn saved(backup: &OpenedFiles) -> Option<ClusterSpec> {
+    let text = decode_text(backup.cluster_file()?).ok()?;
+    Some(ClusterSpec::parse(&text).ok()?.spec)
+}
+
 /// Returns the masters and etcd members that the cluster had when the backup was saved.
 pub(super) fn former_members(backup: &OpenedFiles, topology: Topology) -> Vec<MemberSpec> {
-    let text = backup.cluster_file().and_then(|it| decode_text(it).ok());
-    let saved = text.and_then(|text| ClusterSpec::parse(&text).ok());
-    let declared = saved.iter().flat_map(|it| it.spec.all_but_workers());
+    let saved = saved(backup);
+    let declared = saved.iter().flat_map(ClusterSpec::all_but_workers);
     let mut members: Vec<_> = declared.cloned().collect();
     if let Some(master) = backup.saved.host(Origin::Master)
         && let (Ok(name), Some(address)) = (master.name.parse(), master.addresses.first())

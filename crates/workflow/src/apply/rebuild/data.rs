@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
+use etcdha_clients::etcd::connect_all;
 use etcdha_model::{ClusterId, MemberSpec, RefusalId, Topology};
 use etcdha_plan::{InitialPeer, MARK, RestoreMark, Step};
+use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
 use jiff::Timestamp;
 
 use super::RebuildRequest;
@@ -27,6 +29,36 @@ const EPOCH: Timestamp = Timestamp::constant(1_577_836_800, 0);
 pub(super) fn first_revision(snapshot_revision: i64, now: Timestamp) -> i64 {
     let by_clock = now.as_microsecond().saturating_sub(EPOCH.as_microsecond());
     by_clock.max(snapshot_revision.saturating_add(MIN_BUMP))
+}
+
+/// Returns the revision of an external etcd that is to keep its data.
+///
+/// # Errors
+/// It does not answer, or has less than the backup. An etcd that has begun again on empty disks would
+/// make the kubelets stop their pods.
+pub(super) async fn kept_revision(
+    request: &RebuildRequest,
+    snapshot: &ObservedSnapshot,
+    old_master: Option<&OldMaster>,
+) -> Result<i64, ObserveError> {
+    let prefix = old_master.and_then(|old| old.pods.first()?.flag("etcd-prefix"));
+    let prefix = format!("{}/", prefix.unwrap_or("/registry").trim_end_matches('/'));
+    let (mut revision, mut keys) = (0, 0);
+    for member in connect_all(&request.apply.etcd()?).await?.iter().take(1) {
+        let read = member.linearizable_read().await?;
+        (revision, keys) = (read.0, member.count_at(&prefix, read).await?);
+    }
+    let saved = snapshot.summary.revision;
+    if keys > 0 && revision >= saved {
+        return Ok(revision);
+    }
+    let what = format!(
+        "etcd does not have the cluster's data: it is at revision {revision} with {keys} keys below \
+         {prefix}, and the backup is of revision {saved}"
+    );
+    let fix = "stop etcd on all its hosts, move the contents of its data directories elsewhere, and \
+               restore again";
+    Err(Refusal::new(RefusalId::DataDirOccupied, what, fix).into())
 }
 
 /// The members that get the snapshot. The other masters join the first one later.

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin};
 use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
-use etcdha_model::{RefusalId, counted};
+use etcdha_inventory::MANIFEST_DIR;
+use etcdha_model::{MemberSpec, RefusalId, counted, file_text, some_of};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::{Action, FileToPut, PutFiles, Step};
 
 use crate::apply::declare::ca_of;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::hosts::files::operator_node;
+use crate::hosts::pod_files::is_foreign_manifest;
 use crate::snapshot::files::OpenedFiles;
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -55,17 +57,18 @@ pub(super) fn place_ca(spec: &mut Cluster, backup: &OpenedFiles) -> Option<CaPla
     Some(CaPlace { node, paths })
 }
 
-/// Plans the files that the hosts lack.
+/// Plans the files that the hosts lack. `first` is the first master, if that is bare.
 ///
 /// # Errors
 /// A host has another file in the place of one that must be the backup's.
 pub(super) fn plan(
     spec: &Cluster,
+    first: Option<&MemberSpec>,
     backup: &OpenedFiles,
     ca_place: Option<&CaPlace>,
 ) -> Result<Vec<Step>, ObserveError> {
     let mut steps = Vec::new();
-    if let Some(first) = spec.control_planes().next() {
+    if let Some(first) = first {
         let node = spec.node(first);
         ensure_sockets(&node, backup)?;
         let mut files = Vec::new();
@@ -100,7 +103,7 @@ pub(super) fn plan(
 }
 
 /// A file stays readable by others only if it was, and is not named like a key.
-fn to_put(path: &Path, mode: u32, contents: &[u8]) -> FileToPut {
+pub(super) fn to_put(path: &Path, mode: u32, contents: &[u8]) -> FileToPut {
     let is_public = mode & 0o004 != 0 && path.extension().is_none_or(|it| it != "key");
     FileToPut {
         path: path.to_owned(),
@@ -131,15 +134,40 @@ fn put(
     Ok(is_due.then(|| Step::new(node.name.as_str(), Action::PutFiles(step))))
 }
 
-/// An apiserver whose KMS plugin is missing never becomes ready.
+/// Returns the warning for the old master's further static pods, if it had any. They name addresses
+/// and network interfaces that etcdha can't adapt.
+pub(super) fn foreign_pods(backup: &OpenedFiles) -> Option<String> {
+    let paths = backup.of(Origin::Master).map(|file| file.path);
+    let names = paths.filter_map(|path| path.strip_prefix(MANIFEST_DIR).ok()?.to_str());
+    let names = some_of(names.filter(|name| is_foreign_manifest(name)));
+    (!names.is_empty()).then(|| {
+        format!(
+            "The old master had more static pods, which are not put back: {names}. If the API \
+             needs one, get it with etcdha snapshot extract, and put it on the new masters first."
+        )
+    })
+}
+
+/// An apiserver whose KMS plugin is missing never becomes ready. A plugin that is a static pod starts
+/// only with the kubelet, so a manifest that names the socket's directory will do.
 fn ensure_sockets(node: &Node, backup: &OpenedFiles) -> Result<(), ObserveError> {
     let master = backup.saved.host(Origin::Master);
     for socket in master.into_iter().flat_map(|master| &master.sockets) {
-        if !stat::exists(node.path(socket))? {
+        let directory = socket.parent().unwrap_or(socket).to_string_lossy();
+        let mut is_served = stat::exists(node.path(socket))?;
+        for name in node.manifests(Path::new(MANIFEST_DIR))? {
+            let bytes = node.read(&Path::new(MANIFEST_DIR).join(&name))?;
+            let text = file_text(&bytes.unwrap_or_default());
+            is_served |= is_foreign_manifest(&name) && text.contains(&*directory);
+        }
+        if !is_served {
             let (socket, name) = (socket.display(), &node.name);
             let what =
                 format!("the backup's control plane uses the socket {socket}, which {name} lacks");
-            let fix = format!("start the program that serves it, such as a KMS plugin, on {name}");
+            let fix = format!(
+                "start the program that serves it, such as a KMS plugin, on {name}; if that was a \
+                 static pod, put its manifest there: etcdha snapshot extract gets it"
+            );
             return Err(Refusal::new(RefusalId::MasterNotReproducible, what, fix).into());
         }
     }

@@ -5,13 +5,13 @@
 
 use std::path::Path;
 
-use etcdha_formats::snapshot::saved_files::Origin;
+use etcdha_formats::snapshot::saved_files::{Origin, SavedHost};
 use etcdha_host::stat;
 use etcdha_inventory::EtcdSetup;
-use etcdha_inventory::nodes::{EtcdHost, NODE_CA};
+use etcdha_inventory::nodes::EtcdHost;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
-use etcdha_manifest::kubeadm::{KubeletConfiguration, UserConfig};
-use etcdha_model::{ClusterSpec, EtcdVersion, KubernetesVersion, MemberSpec, PkiSpec, file_text};
+use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi, KubeletConfiguration, UserConfig};
+use etcdha_model::{ClusterSpec, EtcdVersion, KubernetesVersion, MemberSpec, file_text};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::{Action, InitFiles, InitPart, KubeadmInit, KubeadmJoin, Plan, Step, Transient};
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
@@ -21,26 +21,34 @@ use super::incomplete;
 use crate::apply::create::observe::{Bare, configuration, expected_facts, observe_nodes};
 use crate::apply::inputs::unusable_config;
 use crate::apply::{ApplyRequest, check_hosts, newcomers, preflight, stage};
+use crate::hosts::pod_files::certificates_dir;
 use crate::snapshot::files::{
     ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG, OpenedFiles,
 };
-use crate::{ObserveError, Refusal};
+use crate::{Cluster, ObserveError, Refusal};
 
 /// Reads the master of a backup.
 pub(super) fn read(backup: &OpenedFiles) -> Result<OldMaster, Refusal> {
     let host = backup.saved.host(Origin::Master);
     let host = host.ok_or_else(|| incomplete("the files of a master"))?;
-    let text = |path: &str| backup.read(Origin::Master, path).map(file_text);
+    let read = |path: &Path| backup.read(Origin::Master, path);
+    model(host, &read).map_err(|lacking| incomplete(&lacking))
+}
+
+/// Reads a master from its files. The error names what is missing.
+pub(super) fn model<'a>(
+    host: &SavedHost,
+    read: &dyn Fn(&Path) -> Option<&'a [u8]>,
+) -> Result<OldMaster, String> {
+    let text = |path: &str| read(Path::new(path)).map(file_text);
     let mut pods = Vec::new();
     for component in Component::ALL {
         let path = component.manifest();
-        let bytes = backup.read(Origin::Master, &path).unwrap_or_default();
-        let unreadable = |error| incomplete(&format!("a {path} that etcdha can read ({error})"));
+        let bytes = read(Path::new(&path)).unwrap_or_default();
+        let unreadable = |error| format!("a {path} that etcdha can read ({error})");
         pods.push(ComponentPod::parse(component, bytes).map_err(unreadable)?);
     }
-    let pki = pods.first().and_then(ComponentPod::certificates_dir);
-    let pki = pki.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into());
-    let certificate = backup.read(Origin::Master, pki.join("apiserver.crt"));
+    let certificate = read(&certificates_dir(&pods).join("apiserver.crt"));
     let names = certificate.and_then(|bytes| first_certificate(bytes).ok());
     let names = names
         .map(|facts| facts.extensions.names)
@@ -89,28 +97,15 @@ pub(super) fn observe(
 ) -> Result<Bare, ObserveError> {
     let (spec, node) = (&request.spec, request.spec.node(first));
     let is_resumed = stat::exists(node.path(KubeadmInit::UNFINISHED))?;
-    let ca = backup.read(Origin::Master, NODE_CA).unwrap_or_default();
+    let ca = certificates_dir(&old.pods).join("ca.crt");
+    let ca = backup.read(Origin::Master, ca).unwrap_or_default();
     let reachable = preflight::reachable(spec).into_iter();
     let nodes = observe_nodes(spec, reachable, ca, is_resumed.then_some(first))?;
     let own = nodes.iter().find(|node| node.member == *first);
     let installed = own
         .map(|it| check_hosts::versions(request, it))
         .transpose()?;
-    let described = described_by(spec.spec.clone(), old);
-    let (mut config, api, _) = configuration(
-        described,
-        &UserConfig::default(),
-        first,
-        installed.unwrap_or_default(),
-    )?;
-    let mut settings = old.settings(spec, first);
-    if let Some(socket) = &settings.cri_socket
-        && !stat::exists(node.path(Path::new(socket.trim_start_matches("unix://"))))?
-    {
-        settings.cri_socket = None;
-    }
-    let adapted = config.adapt_to_restore(&settings);
-    adapted.map_err(|why| unusable_config(spec, &why))?;
+    let (config, api) = configure(spec, first, old, installed.unwrap_or_default())?;
     let facts = expected_facts(spec, first, nodes, &config, api)?;
     check_nodes(&facts)?;
     // kubeadm's pods are rendered later, because the host may not have kubeadm yet.
@@ -123,6 +118,28 @@ pub(super) fn observe(
         is_resumed,
         notes: Vec::new(),
     })
+}
+
+/// Returns kubeadm's configuration for a master that is to be like `old`. `installed` are the releases
+/// of its kubeadm and its kubelet.
+pub(super) fn configure(
+    spec: &Cluster,
+    master: &MemberSpec,
+    old: &OldMaster,
+    installed: [Option<KubernetesVersion>; 2],
+) -> Result<(InitConfig, KubeadmApi), ObserveError> {
+    let node = spec.node(master);
+    let described = described_by(spec.spec.clone(), old);
+    let (mut config, api, _) = configuration(described, &UserConfig::default(), master, installed)?;
+    let mut settings = old.settings(spec, master);
+    if let Some(socket) = &settings.cri_socket
+        && !stat::exists(node.path(Path::new(socket.trim_start_matches("unix://"))))?
+    {
+        settings.cri_socket = None;
+    }
+    let adapted = config.adapt_to_restore(&settings);
+    adapted.map_err(|why| unusable_config(spec, &why))?;
+    Ok((config, api))
 }
 
 /// Returns the cluster with the settings that decide the images and the certificate's names.

@@ -9,6 +9,8 @@ mod cluster_file;
 mod data;
 mod files;
 mod first_master;
+mod kept_masters;
+pub mod lost_files;
 mod nodes;
 mod old_hosts;
 mod phase;
@@ -19,7 +21,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use cluster_file::{NewHost, RebuildFile};
-use etcdha_clients::etcd::connect_all;
 use etcdha_formats::snapshot::{SnapshotRecord, is_in_future};
 use etcdha_host::stat;
 use etcdha_inventory::nodes::EtcdHost;
@@ -138,7 +139,8 @@ pub fn ensure_reachable(spec: &Cluster) -> Result<(), Refusal> {
 /// Facts can't be collected, or the rebuild is refused.
 pub async fn plan(mut request: RebuildRequest) -> Result<PlannedRebuild, ObserveError> {
     let has_masters = request.apply.spec.control_planes().next().is_some();
-    let old_master = has_masters
+    let rebuilds_masters = has_masters && !request.lost.keeps_masters;
+    let old_master = rebuilds_masters
         .then(|| first_master::read(&request.backup))
         .transpose()?;
     let former = cluster_file::former_members(&request.backup, request.apply.spec.topology);
@@ -156,7 +158,7 @@ pub async fn plan(mut request: RebuildRequest) -> Result<PlannedRebuild, Observe
     let (mut plan, first_revision, course) = match request.lost.marker.clone() {
         Some(marker) if marker.is_serving => {
             let mut rest = None;
-            if has_masters {
+            if rebuilds_masters {
                 rest = Some(Box::new(Box::pin(plan_change(request.apply, true)).await?));
             }
             let plan = rest.as_ref().map(|rest| rest.plan.clone());
@@ -174,9 +176,10 @@ pub async fn plan(mut request: RebuildRequest) -> Result<PlannedRebuild, Observe
         }
     };
     COMMAND.clone_into(&mut plan.command);
-    plan.headline = match spec.control_planes().count() {
-        0 => counted(spec.etcd_members().count(), "member"),
-        masters => counted(masters, "master"),
+    plan.headline = if rebuilds_masters {
+        counted(spec.control_planes().count(), "master")
+    } else {
+        counted(spec.etcd_members().count(), "member")
     };
     plan.headline = format!(
         "rebuild cluster {} from its backup ({})",
@@ -201,9 +204,14 @@ fn complete_request(
 ) -> Result<(Option<files::CaPlace>, Vec<String>), ObserveError> {
     let (mut spec, mut notes) = (request.apply.spec.clone(), Vec::new());
     if let Some(old) = old_master {
-        if old.etcd.is_some() != (spec.topology == Topology::Stacked) {
+        // A stacked master may have been without its member when the backup was saved.
+        let was_stacked = old.etcd.is_some()
+            || cluster_file::saved(&request.backup)
+                .is_some_and(|it| it.topology == Topology::Stacked);
+        if was_stacked != (spec.topology == Topology::Stacked) {
             return Err(topology_differs("the backup").into());
         }
+        notes.extend(files::foreign_pods(&request.backup));
         first_master::adopt_releases(&mut spec, old);
         cluster_file::add_lost_masters(&mut spec, former);
         let endpoint = default_endpoint(&spec, endpoint::observe_name(&spec)?);
@@ -256,6 +264,9 @@ impl Rebuild {
         if !missing.is_empty() {
             return Err(incomplete(&some_of(missing.iter().map(String::as_str))).into());
         }
+        if request.lost.keeps_masters {
+            kept_masters::check(apply, &request.backup, &snapshot.summary.encryption_keys).await?;
+        }
         let external = etcd::observe(spec)?;
         let mut bare = None;
         if !request.lost.has_master {
@@ -274,7 +285,7 @@ impl Rebuild {
             hosts::check(&apply.planning(), &Box::pin(survey).await?)?;
             proxy::check(spec, &bare.facts.names())?;
         }
-        let marker = decide(&request, &snapshot).await?;
+        let marker = decide(&request, &snapshot, old_master.as_ref()).await?;
         Ok(Self {
             request,
             snapshot,
@@ -354,11 +365,13 @@ fn read_snapshot(request: &RebuildRequest) -> Result<ObservedSnapshot, ObserveEr
 async fn decide(
     request: &RebuildRequest,
     snapshot: &ObservedSnapshot,
+    old_master: Option<&OldMaster>,
 ) -> Result<Marker, ObserveError> {
     let mut marker = Marker {
         snapshot_sha256: snapshot.sha256.clone(),
         first_revision: 0,
         cluster_id: None,
+        keeps_masters: request.lost.keeps_masters,
         is_serving: false,
     };
     if let Some(earlier) = &request.lost.marker {
@@ -372,9 +385,7 @@ async fn decide(
         return Ok(earlier.clone());
     }
     if request.lost.keeps_data {
-        for member in connect_all(&request.apply.etcd()?).await?.iter().take(1) {
-            marker.first_revision = member.linearizable_read().await?.0;
-        }
+        marker.first_revision = data::kept_revision(request, snapshot, old_master).await?;
         return Ok(marker);
     }
     let now = Timestamp::now();

@@ -1,16 +1,20 @@
 //! The phases of a rebuild up to its first apiserver. Most are those that create a cluster.
 
-use etcdha_plan::{Context, Plan};
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::parallel_map;
+use etcdha_plan::{Context, Plan, Step};
 use etcdha_planner::commands::apply::external_etcd::{self, Part};
 use etcdha_planner::commands::apply::join;
 use etcdha_planner::commands::apply::stage::of_steps;
 
 use super::progress::Marker;
-use super::{Rebuild, data, files, first_master, nodes};
-use crate::ObserveError;
+use super::{Rebuild, data, files, first_master, kept_masters, nodes};
 use crate::apply::create::etcd;
 use crate::apply::{http_proxy, stage};
 use crate::run::phases::{self, PlannedPhase};
+use crate::snapshot::schedule;
+use crate::{Cluster, ObserveError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -95,7 +99,12 @@ impl Phase {
             }
             (Self::ClusterFile, _) => of_steps(request.file.steps(&apply.file, &request.backup)),
             (Self::Files, _) => {
-                let mut steps = files::plan(spec, &request.backup, rebuild.ca_place.as_ref())?;
+                // A job that a reset has left would save the restored data, and a repeated run
+                // would then find another newest backup.
+                let mut steps = for_schedules(spec, schedule::pause)?;
+                let first = bare.and_then(|_| spec.control_planes().next());
+                let ca_place = rebuild.ca_place.as_ref();
+                steps.extend(files::plan(spec, first, &request.backup, ca_place)?);
                 steps.extend(rebuild.marker.step(spec)?);
                 of_steps(steps)
             }
@@ -138,11 +147,25 @@ async fn take_over(rebuild: &Rebuild, is_prediction: bool) -> Result<Plan, Obser
     if let Some(old) = rebuild.old_master.as_ref().filter(|_| !is_prediction) {
         steps = nodes::replace_masters(&request.apply, &old.name).await?;
     }
+    if request.lost.keeps_masters {
+        steps = kept_masters::reconnect(&request.apply)?;
+    }
     steps.extend(data::marks(request, &rebuild.marker)?);
     let serving = Marker {
         is_serving: true,
         ..rebuild.marker.clone()
     };
+    if !is_prediction {
+        steps.extend(for_schedules(&request.apply.spec, schedule::resumption)?);
+    }
     steps.extend(serving.step(&request.apply.spec)?);
     Ok(of_steps(steps))
+}
+
+fn for_schedules(
+    spec: &Cluster,
+    steps_of: fn(&Node) -> Result<Vec<Step>, FileError>,
+) -> Result<Vec<Step>, FileError> {
+    let found = parallel_map(spec.all_but_workers(), |it| steps_of(&spec.node(it)));
+    Ok(found.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
 }

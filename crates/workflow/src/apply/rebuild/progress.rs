@@ -8,16 +8,17 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{DataDirState, HOST_STATE};
 use etcdha_host::stat;
-use etcdha_model::{ClusterId, MemberSpec, Topology};
+use etcdha_model::{ClusterId, MemberSpec, RefusalId, Topology};
 use etcdha_plan::{
     Action, FileExpectation, KUBELET_CONF, KubeadmInit, KubeadmJoin, Step, WriteFile,
 };
 use etcdha_planner::credentials::ADMIN_CONF;
 use serde_json::{Value, json};
 
-use crate::Cluster;
 use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::identity;
+use crate::snapshot::files::ETCD_MANIFEST;
+use crate::{Cluster, ObserveError, Refusal};
 
 /// The file on a master. `kubeadm reset` deletes it together with the certificates.
 const ON_MASTER: &str = "/etc/kubernetes/pki/.etcdha-rebuild";
@@ -30,6 +31,8 @@ pub(super) struct Marker {
     pub(super) first_revision: i64,
     /// The ID of the restored etcd, or `None` if the data of an external one is kept.
     pub(super) cluster_id: Option<ClusterId>,
+    /// True if only an external etcd was lost.
+    pub(super) keeps_masters: bool,
     /// True once etcd and the first master serve.
     pub(super) is_serving: bool,
 }
@@ -41,11 +44,18 @@ pub struct Lost {
     pub(super) marker: Option<Marker>,
     /// True if only the masters are lost, and an external etcd has its data.
     pub(super) keeps_data: bool,
-    /// True if `kubeadm init` has ended on the first master.
+    /// True if only an external etcd is lost, and the masters are set up.
+    pub(super) keeps_masters: bool,
+    /// True if the rebuild's `kubeadm init` has ended on the first master.
     pub(super) has_master: bool,
 }
 
 impl Lost {
+    /// Returns true if only an external etcd is lost.
+    pub fn keeps_masters(&self) -> bool {
+        self.keeps_masters
+    }
+
     /// Returns the snapshot's SHA-256 if an earlier run has brought the cluster back from it.
     pub fn rebuilt_from(&self) -> Option<&str> {
         let marker = self.marker.as_ref().filter(|marker| marker.is_serving)?;
@@ -53,11 +63,11 @@ impl Lost {
     }
 }
 
-/// Returns `None` if any master or member is still set up, or if that is not known.
+/// Returns `None` if the masters and etcd are still set up, or if that is not known.
 ///
 /// # Errors
-/// A host's files can't be read.
-pub fn find(spec: &Cluster) -> Result<Option<Lost>, FileError> {
+/// A host's files can't be read, or one that is not set up has data.
+pub fn find(spec: &Cluster) -> Result<Option<Lost>, ObserveError> {
     if identity::ensure(spec, spec.all_but_workers()).is_err() {
         return Ok(None);
     }
@@ -65,47 +75,78 @@ pub fn find(spec: &Cluster) -> Result<Option<Lost>, FileError> {
     for member in spec.etcd_members() {
         data.push(spec.node(member).data_dir(spec.data_dir(&member.name))?);
     }
+    let has_data = data.iter().all(|state| cluster_of(state).is_some());
     let holds = |id| data.iter().any(|state| cluster_of(state) == Some(id));
-    let marker = Marker::read(spec)?.filter(|marker| marker.cluster_id.is_none_or(holds));
+    let marker = Marker::read(spec)?.filter(|it| it.cluster_id.map_or(has_data, holds));
     if let Some(marker) = marker {
         let has = |path| match spec.control_planes().next() {
             Some(first) => stat::exists(spec.node(first).path(path)),
             None => Ok(false),
         };
         return Ok(Some(Lost {
-            has_master: has(ADMIN_CONF)? && !has(KubeadmInit::UNFINISHED)?,
+            has_master: !marker.keeps_masters && has(ADMIN_CONF)? && !has(KubeadmInit::UNFINISHED)?,
             keeps_data: marker.cluster_id.is_none(),
+            keeps_masters: marker.keeps_masters,
             marker: Some(marker),
         }));
     }
     let has_masters = spec.control_planes().next().is_some();
-    for master in spec.control_planes() {
-        for path in [ADMIN_CONF, KUBELET_CONF]
-            .iter()
-            .chain(&KubeadmJoin::MANIFESTS)
-        {
-            if stat::exists(spec.node(master).path(path))? {
-                return Ok(None);
-            }
-        }
+    let is_external = has_masters && spec.topology == Topology::External;
+    let keeps_masters = is_any_master_set_up(spec)?;
+    if keeps_masters && (!is_external || is_any_master_stacked(spec)?) {
+        return Ok(None);
     }
     // Members that are still set up get their data by an ordinary restore.
-    let keeps_data = has_masters
-        && spec.topology == Topology::External
-        && data.iter().all(|state| cluster_of(state).is_some());
+    let may_be_set_up = (is_external && !keeps_masters)
+        || Marker::read(spec)?.is_some_and(|marker| !marker.is_serving);
     for member in spec.etcd_members() {
-        let is_set_up = read_setup(spec, member, &spec.node(member))?.is_some();
-        let is_ours = has_masters && spec.topology == Topology::External;
-        if is_set_up && !is_ours && Marker::read(spec)?.is_none_or(|it| it.is_serving) {
+        if !may_be_set_up && read_setup(spec, member, &spec.node(member))?.is_some() {
             return Ok(None);
         }
     }
-    let is_empty = data.iter().all(|state| *state == DataDirState::Empty);
-    Ok((is_empty || keeps_data).then_some(Lost {
-        marker: None,
-        keeps_data,
-        has_master: false,
-    }))
+    let keeps_data = is_external && !keeps_masters && has_data;
+    let mut states = spec.etcd_members().zip(&data);
+    match states.find(|(_, state)| !keeps_data && **state != DataDirState::Empty) {
+        Some((member, _)) if has_masters && !is_external => Err(data_left(spec, member).into()),
+        Some(_) => Ok(None),
+        None => Ok(Some(Lost {
+            marker: None,
+            keeps_data,
+            keeps_masters,
+            has_master: false,
+        })),
+    }
+}
+
+fn is_any_master_set_up(spec: &Cluster) -> Result<bool, FileError> {
+    let kubeconfigs = [ADMIN_CONF, KUBELET_CONF];
+    for master in spec.control_planes() {
+        for path in kubeconfigs.iter().chain(&KubeadmJoin::MANIFESTS) {
+            if stat::exists(spec.node(master).path(path))? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// The cluster file may already name the external etcd to which a running cluster has yet to move.
+fn is_any_master_stacked(spec: &Cluster) -> Result<bool, FileError> {
+    for master in spec.control_planes() {
+        if stat::exists(spec.node(master).path(ETCD_MANIFEST))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn data_left(spec: &Cluster, master: &MemberSpec) -> Refusal {
+    let (name, directory) = (&master.name, spec.data_dir(&master.name).display());
+    let what = format!("no master is set up, but {directory} on {name} is not empty");
+    let fix = format!(
+        "on {name}, move its contents elsewhere, and keep them: they may be newer than the backup"
+    );
+    Refusal::new(RefusalId::DataDirOccupied, what, fix)
 }
 
 pub(super) fn cluster_of(state: &DataDirState) -> Option<ClusterId> {
@@ -140,6 +181,7 @@ impl Marker {
             snapshot_sha256: document["snapshotSha256"].as_str()?.to_owned(),
             first_revision: document["firstRevision"].as_i64()?,
             cluster_id: serde_json::from_value(document["clusterId"].clone()).ok()?,
+            keeps_masters: document["keepsMasters"] == true,
             is_serving: document["serving"].as_bool()?,
         })
     }
@@ -149,6 +191,7 @@ impl Marker {
             "snapshotSha256": self.snapshot_sha256,
             "firstRevision": self.first_revision,
             "clusterId": self.cluster_id,
+            "keepsMasters": self.keeps_masters,
             "serving": self.is_serving,
         });
         format!("{document:#}\n")
@@ -199,6 +242,7 @@ mod tests {
                 snapshot_sha256: "ab".into(),
                 first_revision: i64::MAX,
                 cluster_id,
+                keeps_masters: cluster_id.is_some(),
                 is_serving: false,
             };
             assert_eq!(Marker::parse(marker.text().as_bytes()), Some(marker));

@@ -244,7 +244,7 @@ fn list_host(
         setup.is_some() || is_listed(&|member| has_url(servers, member))
     });
     let (origin, host) = match (apiserver, setup) {
-        (Some(pod), setup) => (Origin::Master, of_master(node, &pod, setup.as_ref())?),
+        (Some(pod), setup) => (Origin::Master, of_master(node, Some(&pod), setup.as_ref())?),
         (None, Some(setup)) => (Origin::Etcd, of_member(node, &setup)?),
         (None, None) => return Ok(None),
     };

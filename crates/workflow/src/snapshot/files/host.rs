@@ -8,15 +8,15 @@ use etcdha_formats::snapshot::saved_files::{
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
-use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::nodes::SharedFiles;
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
 use etcdha_pki::inspect::first_certificate;
 
 use crate::hosts::encryption::{self, FoundEncryption};
-use crate::hosts::pod_files::{add_pod, files_below};
+use crate::hosts::pod_files::{add_pod, files_below, is_foreign_manifest};
 use crate::hosts::{etcd_service, kubelet};
 
 /// Where kubeadm writes the manifest of a stacked etcd.
@@ -37,10 +37,13 @@ const KUBELET_FILES: [&str; 5] = [
     "/etc/sysconfig/kubelet",
 ];
 
+/// The name of Kubernetes' CA among a host's signers.
+pub(crate) const KUBERNETES_SIGNER: &str = "Kubernetes CA";
+
 /// The keys that all masters share, below kubeadm's directory for certificates: the name of each,
 /// its public file and its private file.
 const SIGNERS: [(&str, &str, &str); 3] = [
-    ("Kubernetes CA", "ca.crt", "ca.key"),
+    (KUBERNETES_SIGNER, "ca.crt", "ca.key"),
     ("front proxy CA", "front-proxy-ca.crt", "front-proxy-ca.key"),
     ("service account key", "sa.pub", "sa.key"),
 ];
@@ -107,7 +110,7 @@ impl<'a> Listing<'a> {
 }
 
 /// Identifies a CA by its public key, so that it stays the same when its certificate is renewed.
-pub(super) fn signer_in(certificate: Option<&[u8]>) -> Option<String> {
+pub(crate) fn signer_in(certificate: Option<&[u8]>) -> Option<String> {
     let facts = first_certificate(certificate?).ok()?;
     Some(hex(&Sha256::digest(&facts.public_key.key)))
 }
@@ -149,19 +152,19 @@ pub(super) fn pod_of(
 }
 
 /// Lists the files of a master. `stacked` is its own etcd member, if it has one.
-pub(super) fn of_master(
+pub(crate) fn of_master(
     node: &Node,
-    apiserver: &ComponentPod,
+    apiserver: Option<&ComponentPod>,
     stacked: Option<&EtcdSetup>,
 ) -> Result<SavedHost, FileError> {
     let mut listing = Listing::new(node);
-    let pki = apiserver.certificates_dir();
+    let pki = apiserver.and_then(ComponentPod::certificates_dir);
     let pki = pki.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into());
     let kubelet_name = kubelet::observe(node)?.node_name;
     listing.host.name = kubelet_name.unwrap_or_else(|| node.name.to_string());
-    let advertised = apiserver.flag("advertise-address");
+    let advertised = apiserver.and_then(|pod| pod.flag("advertise-address"));
     listing.host.addresses = Vec::from_iter(advertised.and_then(|text| text.parse().ok()));
-    let release = apiserver.images().next();
+    let release = apiserver.and_then(|pod| pod.images().next());
     let release = release.and_then(KubernetesVersion::from_image);
     listing.host.kubernetes_version = release.map(|it| it.to_string());
     for (name, public, private) in SIGNERS {
@@ -185,6 +188,12 @@ pub(super) fn of_master(
         listing.add(Path::new(path), FilePurpose::Model)?;
     }
     add_pods(&mut listing, &pki)?;
+    // The API may depend on these, as on a KMS plugin or on the pod that holds its address.
+    for name in node.manifests(Path::new(MANIFEST_DIR))? {
+        if is_foreign_manifest(&name) {
+            listing.add(&Path::new(MANIFEST_DIR).join(name), FilePurpose::Model)?;
+        }
+    }
     add_encryption(&mut listing)?;
     Ok(listing.host)
 }

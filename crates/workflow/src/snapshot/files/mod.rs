@@ -17,6 +17,7 @@ pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
 pub(super) use host::etcd_setup;
 pub use host::{ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG};
+pub(crate) use host::{KUBERNETES_SIGNER, of_master, signer_in};
 pub use open::{OpenedFile, OpenedFiles, open};
 pub use pairs::check_pairs;
 pub(super) use place::has_local_address;

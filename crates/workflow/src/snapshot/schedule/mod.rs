@@ -27,5 +27,6 @@ pub(crate) use observe::Observed;
 pub use observe::observe_all;
 pub(crate) use remove::removal_from_leaving;
 pub use remove::{InstalledSchedule, find_installed, plan_removal};
+pub(crate) use remove::{pause, resumption};
 pub use request::{ENVIRONMENT_FILE, METRICS_LISTEN, ScheduleRequest};
 pub use telemetry::{Telemetry, last_saved, record_run};

@@ -102,6 +102,34 @@ pub(crate) fn removal_from_leaving(node: &Node) -> Result<Vec<Action>, FileError
     Ok(if is_ours { found.actions() } else { Vec::new() })
 }
 
+/// Returns the steps that stop a host's jobs until [`resumption`] or its next boot.
+pub(crate) fn pause(node: &Node) -> Result<Vec<Step>, FileError> {
+    let running = find_installed(node)?.running.into_iter();
+    Ok(running.map(|unit| set_running(node, unit, false)).collect())
+}
+
+/// Returns the steps that start the jobs which the host would start at boot.
+pub(crate) fn resumption(node: &Node) -> Result<Vec<Step>, FileError> {
+    let found = find_installed(node)?;
+    let units = [
+        (TIMER, found.timer_is_enabled),
+        (FOLLOWER, found.follower_is_enabled),
+    ];
+    let due = units.into_iter().filter(|(unit, is_enabled)| {
+        found.is_controllable && *is_enabled && !found.running.contains(unit)
+    });
+    Ok(due.map(|(unit, _)| set_running(node, unit, true)).collect())
+}
+
+fn set_running(node: &Node, unit: &str, runs: bool) -> Step {
+    let step = SetService {
+        unit: unit.to_owned(),
+        runs,
+        at_boot: false,
+    };
+    Step::new(&node.name, Action::SetService(step))
+}
+
 impl InstalledSchedule {
     /// The credentials go last, so that no job is left that fails for lack of them.
     fn actions(&self) -> Vec<Action> {

@@ -57,7 +57,7 @@ pub use manifest::{ManifestFinding, ManifestLint, SystemdUnit, UncheckedRule};
 pub(in crate::cli) use node::{CheckedNode, CleanedHost, NodeCheck, NodeCleaning, NodeFinding};
 pub use periods::{BackupGap, BackupMoment, ChosenMoment, RestorablePeriod};
 pub use plan::{ChangeResult, PhasedPlan, Plan, PlanPhase, PlanStep, UndoPlan};
-pub use rebuild::RebuildResult;
+pub use rebuild::{FileRestoreResult, RebuildResult};
 pub use requests::{
     CertificateRequestList, CertificateRevocation, CertificateSigning, MadeRequest,
     RevokedCertificate, SignedRequest,

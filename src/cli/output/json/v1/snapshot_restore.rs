@@ -65,6 +65,9 @@ pub struct SnapshotClusterRestore<'a> {
     /// For `recover`: whether it is certain to contain every acknowledged write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub complete: Option<bool>,
+    /// The moment of a continuous backup that segments have added to the snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moment: Option<super::ChosenMoment>,
     /// The members.
     pub members: Vec<RestoredClusterMember>,
     /// Nodes whose apiservers were brought back, in order.

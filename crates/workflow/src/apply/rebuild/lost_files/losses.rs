@@ -1,0 +1,375 @@
+//! Finds the masters that are set up, and what each of them has lost. Read-only.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::{parallel_map, stat};
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_model::{ClusterId, MemberSpec, NodeName, RefusalId, Topology, some_of};
+use etcdha_plan::{KUBELET_CONF, SET_ASIDE};
+use etcdha_planner::credentials::ADMIN_CONF;
+
+use super::super::progress::cluster_of;
+use crate::Refusal;
+use crate::apply::ApplyRequest;
+use crate::collect::pods::present_and_missing;
+use crate::hosts::etcd_setup::read_setup;
+use crate::hosts::identity;
+use crate::hosts::pod_files::{certificates_dir, lacking_files};
+use crate::snapshot::files::{ETCD_MANIFEST, KUBELET_CONFIG};
+
+/// The kubeconfigs of a master, each with its name among kubeadm's phases.
+pub(super) const KUBECONFIGS: [(&str, &str); 4] = [
+    ("admin", ADMIN_CONF),
+    (
+        "controller-manager",
+        "/etc/kubernetes/controller-manager.conf",
+    ),
+    ("scheduler", "/etc/kubernetes/scheduler.conf"),
+    ("kubelet", KUBELET_CONF),
+];
+
+/// The flags that name the certificates of a member.
+const MEMBER_FILES: [&str; 6] = [
+    "cert-file",
+    "key-file",
+    "trusted-ca-file",
+    "peer-cert-file",
+    "peer-key-file",
+    "peer-trusted-ca-file",
+];
+
+/// The flags that name further files of a member, which `certs gen` does not write.
+const OTHER_MEMBER_FILES: [&str; 6] = [
+    "client-crl-file",
+    "peer-crl-file",
+    "client-cert-file",
+    "client-key-file",
+    "peer-client-cert-file",
+    "peer-client-key-file",
+];
+
+/// The state of the masters' files.
+pub struct Losses {
+    /// The masters that have been set up, and still have their data if etcd is stacked.
+    pub(super) masters: Vec<Master>,
+    /// The masters that could not be read.
+    pub(super) unreachable: Vec<NodeName>,
+    /// True if an interrupted run is continued, which may not have started the programs yet.
+    pub(super) is_continued: bool,
+    /// True if the operator has asked for the files, so that even those count that may be absent on
+    /// purpose.
+    is_demanded: bool,
+}
+
+pub(super) struct Master {
+    pub(super) member: MemberSpec,
+    /// The pods whose manifests it has.
+    pub(super) pods: Vec<ComponentPod>,
+    pub(super) etcd: Option<EtcdSetup>,
+    /// The cluster that its data belongs to, if etcd is stacked.
+    pub(super) cluster_id: Option<ClusterId>,
+    pub(super) lost_manifests: Vec<Component>,
+    /// The other files that it lacks, as far as its remaining manifests name them.
+    pub(super) lost_files: BTreeSet<PathBuf>,
+    /// The programs that still see a directory or a file which was deleted.
+    pub(super) outdated: Vec<&'static str>,
+    /// True if one of its programs does not run.
+    has_stopped_program: bool,
+    /// True if a restore has taken its manifests away on purpose.
+    has_manifests_aside: bool,
+}
+
+/// Reads the masters.
+///
+/// # Errors
+/// A host that answers can't be read.
+pub fn find(request: &ApplyRequest, is_demanded: bool) -> Result<Losses, FileError> {
+    let spec = &request.spec;
+    let found = parallel_map(spec.control_planes(), |member| {
+        let is_usable = spec.host(member).can_run() && identity::ensure(spec, [member]).is_ok();
+        let found = is_usable.then(|| observe(request, member));
+        found.ok_or_else(|| member.name.clone())
+    });
+    let mut losses = Losses {
+        masters: Vec::new(),
+        unreachable: Vec::new(),
+        is_continued: request.is_continued,
+        is_demanded,
+    };
+    for found in found {
+        match found {
+            Ok(master) => losses.masters.extend(master?),
+            Err(name) => losses.unreachable.push(name),
+        }
+    }
+    Ok(losses)
+}
+
+/// Returns `None` for a host that is bare or has lost its data, and for a worker that has yet to
+/// become a master.
+fn observe(request: &ApplyRequest, member: &MemberSpec) -> Result<Option<Master>, FileError> {
+    let (spec, node) = (&request.spec, request.spec.node(member));
+    let is_stacked = spec.topology_of(member) == Topology::Stacked;
+    if !stat::exists(node.path(KUBELET_CONFIG))? {
+        return Ok(None);
+    }
+    let (pods, lost_manifests) = present_and_missing(&node)?;
+    let mut lost_files = lacking_files(&node, &pods)?;
+    let mut has_control_plane = !pods.is_empty();
+    for (name, path) in KUBECONFIGS {
+        // A pod that is there names its kubeconfig itself.
+        let is_own = |component: &Component| component.name().ends_with(name);
+        let is_of_pod = Component::ALL.iter().any(is_own);
+        if stat::exists(node.path(path))? {
+            has_control_plane |= is_of_pod;
+        } else if !is_of_pod || lost_manifests.iter().any(is_own) {
+            lost_files.insert(path.into());
+        }
+    }
+    let (mut etcd, mut cluster_id) = (None, None);
+    if is_stacked {
+        etcd = read_setup(spec, member, &node)?;
+        let declared = spec.data_dir(&member.name);
+        let directory = etcd
+            .as_ref()
+            .map_or(declared, |it| it.data_dir(spec, &member.name));
+        cluster_id = cluster_of(&node.data_dir(directory)?);
+    }
+    // Data without a manifest is all that is left if the whole of /etc/kubernetes is gone.
+    let has_lost_all = is_stacked && etcd.is_none();
+    if (is_stacked && cluster_id.is_none()) || !(has_control_plane || has_lost_all) {
+        return Ok(None);
+    }
+    if let Some(setup) = &etcd {
+        lost_files.extend(lacking_for_member(&node, setup)?.concat());
+    }
+    let aside = node.backups(&request.add.backup_dir).join(SET_ASIDE);
+    let mut master = Master {
+        member: member.clone(),
+        pods,
+        etcd,
+        cluster_id,
+        lost_manifests,
+        lost_files,
+        outdated: Vec::new(),
+        has_stopped_program: false,
+        has_manifests_aside: !node.manifests(&aside)?.is_empty(),
+    };
+    // Where nothing is lost, a deleted mount may be a file that somebody has edited.
+    let is_any_due = request.is_continued || master.has_certain_loss();
+    let pki = certificates_dir(&master.pods);
+    let matters = |path: &PathBuf| path.starts_with(&pki) || (is_any_due && !is_kubelets(path));
+    for program in master.programs() {
+        let processes = node.processes(program)?;
+        if processes
+            .iter()
+            .flat_map(|it| &it.deleted_mounts)
+            .any(matters)
+        {
+            master.outdated.push(program);
+        }
+        master.has_stopped_program |= processes.is_empty();
+    }
+    Ok(Some(master))
+}
+
+/// Returns true for a mount point that the kubelet or the runtime gives every container.
+fn is_kubelets(mount_point: &Path) -> bool {
+    let managed = ["/dev", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+    managed.iter().any(|it| mount_point.starts_with(it))
+}
+
+/// Returns the files that a member's flags name and that its host lacks: first those that `certs gen`
+/// writes, then the others.
+pub(super) fn lacking_for_member(
+    node: &Node,
+    setup: &EtcdSetup,
+) -> Result<[Vec<PathBuf>; 2], FileError> {
+    let mut lacking = [Vec::new(), Vec::new()];
+    for (flags, lacking) in [MEMBER_FILES, OTHER_MEMBER_FILES].iter().zip(&mut lacking) {
+        for path in flags.iter().filter_map(|flag| setup.file(flag)) {
+            if !stat::exists(node.path(path))? {
+                lacking.push(path.to_owned());
+            }
+        }
+    }
+    Ok(lacking)
+}
+
+impl Master {
+    pub(super) fn lacks_etcd_manifest(&self) -> bool {
+        self.cluster_id.is_some() && self.etcd.is_none()
+    }
+
+    /// Returns true if one of its programs does not run, or its member accepts no new connections.
+    pub(super) fn is_out_of_service(&self) -> bool {
+        let named = self
+            .etcd
+            .iter()
+            .flat_map(|it| MEMBER_FILES.map(|flag| it.file(flag)));
+        self.lacks_etcd_manifest()
+            || self.outdated.contains(&"etcd")
+            || self.has_stopped_program
+            || named.flatten().any(|path| self.lost_files.contains(path))
+    }
+
+    /// The programs of its pods, in the order in which they depend on each other.
+    pub(super) fn programs(&self) -> Vec<&'static str> {
+        let etcd = self.cluster_id.map(|_| "etcd").into_iter();
+        etcd.chain(Component::ALL.map(Component::name)).collect()
+    }
+
+    /// Some operators delete `admin.conf` on purpose, and a master that has neither a component's
+    /// manifest nor its kubeconfig may never have run it.
+    fn has_certain_loss(&self) -> bool {
+        let mut lost = self.lost();
+        let mut excused = vec![ADMIN_CONF.to_owned()];
+        for (name, kubeconfig) in KUBECONFIGS {
+            let manifest = format!("{MANIFEST_DIR}/kube-{name}.yaml");
+            let pair = [manifest, kubeconfig.to_owned()];
+            if pair.iter().all(|path| lost.contains(path)) {
+                excused.extend(pair);
+            }
+        }
+        lost.retain(|path| !excused.contains(path));
+        !lost.is_empty()
+    }
+
+    /// All paths that it is known to lack.
+    fn lost(&self) -> Vec<String> {
+        let etcd = self.lacks_etcd_manifest().then(|| ETCD_MANIFEST.to_owned());
+        let manifests = self.lost_manifests.iter().map(|it| it.manifest());
+        let files = self.lost_files.iter().map(|it| it.display().to_string());
+        etcd.into_iter().chain(manifests).chain(files).collect()
+    }
+}
+
+impl Losses {
+    /// Returns true if a master has certainly lost a file. Manifests that a restore has set aside are
+    /// not lost.
+    pub fn are_certain(&self) -> bool {
+        self.masters.iter().any(Master::has_certain_loss) && !self.has_manifests_aside()
+    }
+
+    /// Returns true if an unfinished restore of the data has stopped pods.
+    fn has_manifests_aside(&self) -> bool {
+        self.masters.iter().any(|it| it.has_manifests_aside)
+    }
+
+    /// `is_restoring_data` is true if a receipt shows an unfinished restore of the data.
+    ///
+    /// # Errors
+    /// The masters are not in a state in which files could be put back.
+    pub fn ensure_repairable(&self, is_restoring_data: bool) -> Result<(), Refusal> {
+        if is_restoring_data || self.has_manifests_aside() {
+            let what = "a restore of the data is unfinished";
+            let fix = "finish it: etcdha resume; or take it back: etcdha undo";
+            return Err(Refusal::new(RefusalId::UnfinishedRun, what, fix));
+        }
+        if self.masters.is_empty() {
+            let what =
+                "no master that can be reached has a kubelet's configuration and etcd's data";
+            let fix = "if all masters are lost: etcdha restore BACKUP --identity FILE; otherwise \
+                       etcdha doctor says what is wrong";
+            return Err(Refusal::new(RefusalId::HostUnexpected, what, fix));
+        }
+        self.ensure_one_cluster()
+    }
+
+    /// The masters that get files, or whose programs have to be restarted.
+    pub(super) fn repaired(&self) -> impl Iterator<Item = &Master> {
+        self.masters.iter().filter(|master| {
+            master.has_certain_loss()
+                || (self.is_demanded && !master.lost().is_empty())
+                || !master.outdated.is_empty()
+                || (self.is_continued && master.has_stopped_program)
+        })
+    }
+
+    /// One sentence for each master that has lost something.
+    pub(super) fn sentences(&self) -> Vec<String> {
+        let sentence = |master: &Master| {
+            let lost = some_of(master.lost().iter().map(String::as_str));
+            (!lost.is_empty()).then(|| format!("{} gets back {lost}.", master.member.name))
+        };
+        self.repaired().filter_map(sentence).collect()
+    }
+
+    /// A member with the data of another cluster would serve that cluster.
+    fn ensure_one_cluster(&self) -> Result<(), Refusal> {
+        let Some(first) = self.masters.first() else {
+            return Ok(());
+        };
+        let Some(other) = self
+            .masters
+            .iter()
+            .find(|it| it.cluster_id != first.cluster_id)
+        else {
+            return Ok(());
+        };
+        let (first, other) = (&first.member.name, &other.member.name);
+        let what = format!("the data on {first} and on {other} belongs to different clusters");
+        let fix = "run kubeadm reset on the host that has the outdated data; etcdha status shows \
+                   which cluster the others belong to";
+        Err(Refusal::new(RefusalId::TwoClusters, what, fix))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn master(name: &str, cluster: u64, manifests: &[Component], files: &[&str]) -> Master {
+        let address = [192, 0, 2, 1].into();
+        Master {
+            member: MemberSpec::new(name.parse().unwrap(), address, Topology::External),
+            pods: Vec::new(),
+            etcd: None,
+            cluster_id: (cluster > 0).then_some(ClusterId(cluster)),
+            lost_manifests: manifests.to_vec(),
+            lost_files: files.iter().map(PathBuf::from).collect(),
+            outdated: Vec::new(),
+            has_stopped_program: false,
+            has_manifests_aside: false,
+        }
+    }
+
+    fn losses(masters: Vec<Master>) -> Losses {
+        Losses {
+            masters,
+            unreachable: Vec::new(),
+            is_continued: false,
+            is_demanded: false,
+        }
+    }
+
+    #[test]
+    fn only_a_certain_loss_keeps_restore_from_the_data() {
+        let is_certain = |manifests: &[Component], files: &[&str]| {
+            losses(vec![master("m1", 0, manifests, files)]).are_certain()
+        };
+        let (scheduler, kubeconfig) = ([Component::Scheduler], KUBECONFIGS[2].1);
+        assert!(is_certain(&[], &["/etc/kubernetes/pki/sa.key"]));
+        assert!(is_certain(&scheduler, &[]) && is_certain(&[], &[kubeconfig]));
+        assert!(!is_certain(&scheduler, &[kubeconfig]));
+        assert!(!is_certain(&[], &[ADMIN_CONF]));
+        let mut stopped = master("m1", 0, &[Component::Apiserver], &[]);
+        stopped.has_manifests_aside = true;
+        assert!(!losses(vec![stopped]).are_certain());
+    }
+
+    #[test]
+    fn no_member_is_started_on_the_data_of_another_cluster() {
+        let of = |ids: [u64; 2]| {
+            let masters = [("m1", ids[0]), ("m2", ids[1])];
+            losses(masters.map(|(name, id)| master(name, id, &[], &[])).into())
+        };
+        of([7, 7]).ensure_one_cluster().unwrap();
+        let refusal = of([7, 8]).ensure_one_cluster().unwrap_err();
+        assert_eq!(refusal.id, RefusalId::TwoClusters);
+    }
+}

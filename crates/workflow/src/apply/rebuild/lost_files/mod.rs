@@ -1,0 +1,144 @@
+//! `restore` on masters that have lost files but not their data: it puts those files back.
+//!
+//! `losses.rs` finds what each master lacks, `sources.rs` finds who still has it, and `phase.rs` plans.
+//!
+//! Invariant: no step touches a data directory, and a member is started only on a host that has its
+//! data.
+
+mod losses;
+mod phase;
+mod sources;
+
+use etcdha_model::{NodeName, RefusalId, some_of};
+use etcdha_plan::{Events, Plan};
+pub use losses::{Losses, find};
+use phase::Phase;
+pub(super) use phase::restart;
+use sources::Sources;
+
+use crate::apply::ApplyRequest;
+use crate::run::phases::{Phases, PlannedPhase};
+use crate::run::{ActiveRun, RunError};
+use crate::snapshot::files::OpenedFiles;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// The `command` of the plan, by which an interrupted run is recognized.
+pub const COMMAND: &str = "restore --files-only";
+
+/// What the phases are planned from.
+pub struct Repair {
+    request: ApplyRequest,
+    losses: Losses,
+    sources: Sources,
+}
+
+/// All that is going to be done.
+pub struct PlannedRepair {
+    /// The steps of all phases.
+    pub plan: Plan,
+    /// The masters that get files, or whose programs restart to see them.
+    pub masters: Vec<NodeName>,
+    repair: Repair,
+    phases: Vec<(Phase, PlannedPhase<()>)>,
+}
+
+/// Finds a source for every lost file, plans all phases, and changes nothing.
+///
+/// # Errors
+/// A host can't be read, or a file can't be had, or its source belongs to another cluster.
+pub fn plan(
+    mut request: ApplyRequest,
+    losses: Losses,
+    backup: Option<OpenedFiles>,
+) -> Result<PlannedRepair, ObserveError> {
+    let sources = Sources::read(&request.spec, &losses, backup)?;
+    let mut spec = request.spec.clone();
+    sources.locate_etcd_ca(&mut spec, &losses);
+    request.set_spec(spec);
+    let repair = Repair {
+        request,
+        losses,
+        sources,
+    };
+    let (mut plan, mut phases) = (Plan::default(), Vec::new());
+    for phase in phase::ALL {
+        let planned = phase.plan(&repair, true)?;
+        plan.append_phase(planned.plan.clone());
+        phases.push((phase, planned));
+    }
+    let masters = repair.losses.repaired().map(|it| it.member.name.clone());
+    let masters: Vec<_> = masters.collect();
+    COMMAND.clone_into(&mut plan.command);
+    let cluster = &repair.request.spec.name;
+    plan.headline = format!("put back the lost files of cluster {cluster}");
+    if !plan.is_empty() {
+        plan.differences = repair.losses.sentences();
+        plan.differences.push(
+            "etcd's data is left alone. To replace it with a backup, add --replace-running."
+                .to_owned(),
+        );
+    }
+    let members = repair.request.spec.etcd_members().count();
+    let others = repair
+        .losses
+        .masters
+        .iter()
+        .filter(|it| !it.outdated.contains(&"etcd"));
+    let others = others.count();
+    if others < repair.losses.masters.len() && others * 2 <= members {
+        let note =
+            "Too few members keep running while etcd restarts, so the API is away meanwhile.";
+        plan.notes.push(note.to_owned());
+    }
+    let unreachable = some_of(repair.losses.unreachable.iter().map(NodeName::as_str));
+    if !unreachable.is_empty() {
+        let note =
+            format!("These masters can't be reached by ssh, and were not checked: {unreachable}.");
+        plan.notes.push(note);
+    }
+    Ok(PlannedRepair {
+        plan,
+        masters,
+        repair,
+        phases,
+    })
+}
+
+/// Returns the refusal for something that neither another master nor the backup has.
+fn not_available(master: &NodeName, what: &str, has_backup: bool) -> Refusal {
+    let (sources, fix) = if has_backup {
+        (
+            "neither another master nor the backup has",
+            "name another backup, or put your own copy back",
+        )
+    } else {
+        (
+            "no other master has",
+            "name a backup that was saved with a recipient: etcdha restore BACKUP --identity FILE \
+             --files-only; without one, see docs/emergency/files-lost.md",
+        )
+    };
+    let what = format!("{master} needs {what}, which {sources}");
+    Refusal::new(RefusalId::SharedFileMissing, what, fix)
+}
+
+impl PlannedRepair {
+    /// The cluster, with the place that etcd's CA is going to have.
+    pub fn spec(&self) -> &Cluster {
+        &self.repair.request.spec
+    }
+
+    /// Applies the phases and ends the run.
+    ///
+    /// # Errors
+    /// A step failed, or a later phase is refused when its turn comes.
+    pub async fn apply(self, run: ActiveRun<'_>, events: &dyn Events) -> Result<(), RunError> {
+        let phases = Phases {
+            planned: self.phases,
+            are_predictions: true,
+        };
+        let (run, _) = Box::pin(phases.apply(&self.repair, run, &[], events)).await?;
+        drop(run.finish(events));
+        Ok(())
+    }
+}

@@ -1,0 +1,497 @@
+//! The phases in which lost files are put back. Each plans from the files that are there by then.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use etcdha_formats::snapshot::saved_files::Origin;
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::{kubeadm, stat};
+use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::control_plane::ELECTED;
+use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::{NodeName, Refusal, RefusalId, counted, file_text};
+use etcdha_pki::CertificateAuthority;
+use etcdha_plan::{
+    Action, Context, CopyFromMaster, FileExpectation, InitFiles, KUBELET_CONF, KubeadmJoin,
+    KubeadmWrite, Plan, PutFiles, RestartProgram, Starter, Step, Transient, WaitApi, WaitComponent,
+    WriteFile,
+};
+use etcdha_planner::commands::apply::clients::api_of;
+use etcdha_planner::commands::apply::stage::of_steps;
+use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
+use etcdha_planner::member_files::MANIFEST_MODE;
+
+use super::super::{files, first_master};
+use super::Repair;
+use super::losses::{KUBECONFIGS, Master, lacking_for_member};
+use super::sources::{Source, Sources};
+use crate::ObserveError;
+use crate::apply::create::etcd::observe_certificates;
+use crate::apply::create::observe::{expected_facts, observe_nodes};
+use crate::apply::newcomers;
+use crate::certs::generate;
+use crate::hosts::ca_location::ca_files;
+use crate::hosts::kubelet;
+use crate::hosts::pod_files::{certificates_dir, lacking_files};
+use crate::run::phases::{self, PlannedPhase};
+use crate::snapshot::files::ETCD_MANIFEST;
+
+/// The certificates that kubeadm issues for each master, each with the name of its CA.
+const LEAVES: [(&str, &str); 3] = [
+    ("apiserver", "ca"),
+    ("apiserver-kubelet-client", "ca"),
+    ("front-proxy-client", "front-proxy-ca"),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    SharedFiles,
+    EtcdCertificates,
+    OwnFiles,
+    Start,
+}
+
+pub(super) const ALL: [Phase; 4] = [
+    Phase::SharedFiles,
+    Phase::EtcdCertificates,
+    Phase::OwnFiles,
+    Phase::Start,
+];
+
+impl phases::Phase for Phase {
+    type Shared = Repair;
+    type Summary = ();
+
+    async fn plan_now(&self, repair: &Repair) -> Result<PlannedPhase<()>, ObserveError> {
+        self.plan(repair, false)
+    }
+}
+
+impl Phase {
+    /// A prediction is made before the earlier phases have run, and is never applied.
+    pub(super) fn plan(
+        self,
+        repair: &Repair,
+        is_prediction: bool,
+    ) -> Result<PlannedPhase<()>, ObserveError> {
+        let for_each = |steps_of: &dyn Fn(&Master) -> Result<Vec<Step>, ObserveError>| {
+            let steps = repair.losses.repaired().map(steps_of);
+            Ok::<_, ObserveError>(of_steps(steps.collect::<Result<Vec<_>, _>>()?.concat()))
+        };
+        let mut authority = None;
+        let (headline, mut plan) = match self {
+            Self::SharedFiles => (
+                "put the CAs and keys back",
+                for_each(&|master| shared_files(repair, master))?,
+            ),
+            Self::EtcdCertificates => {
+                let plan;
+                (plan, authority) = etcd_certificates(repair, is_prediction)?;
+                ("issue etcd's certificates", plan)
+            }
+            Self::OwnFiles => (
+                "write the masters' own files",
+                for_each(&|master| own_files(repair, master))?,
+            ),
+            Self::Start => {
+                if !is_prediction {
+                    ensure_complete(repair)?;
+                }
+                ("start the control plane", of_steps(start(repair)?))
+            }
+        };
+        headline.clone_into(&mut plan.headline);
+        let context = Context {
+            authority,
+            ..repair.request.context_for(&plan)
+        };
+        Ok(PlannedPhase::new(plan, context))
+    }
+}
+
+/// Returns the member that a master has, or is going to have, and the text of a lost manifest.
+fn member_of(
+    repair: &Repair,
+    master: &Master,
+) -> Result<(Option<EtcdSetup>, Option<String>), ObserveError> {
+    if !master.lacks_etcd_manifest() {
+        return Ok((master.etcd.clone(), None));
+    }
+    let lacking = || repair.sources.lacking(master, ETCD_MANIFEST);
+    let found = repair.sources.model_for(master, |it| it.etcd.is_some());
+    let (source, model) = found.ok_or_else(lacking)?;
+    let text = match saved_manifest(repair, master, source, ETCD_MANIFEST) {
+        Some(text) => text,
+        None => {
+            let mut spec = repair.request.spec.spec.clone();
+            first_master::adopt_releases(&mut spec, model);
+            let member = model.first_member(&spec, &master.member)?;
+            member.ok_or_else(lacking)?.manifest
+        }
+    };
+    let setup = EtcdSetup::of_manifest(ETCD_MANIFEST.into(), &text).ok_or_else(lacking)?;
+    let (spec, name) = (&repair.request.spec, &master.member.name);
+    let (named, found) = (setup.data_dir(spec, name), spec.data_dir(name));
+    if named != found {
+        let (named, found) = (named.display(), found.display());
+        let what =
+            format!("the backup's etcd.yaml names {named}, and the data of {name} is in {found}");
+        let fix = "name a backup from after the data was moved";
+        return Err(Refusal::new(RefusalId::EtcdManifestDiffers, what, fix).into());
+    }
+    Ok((Some(setup), Some(text)))
+}
+
+/// Returns a manifest from the backup, if that is of this very host.
+fn saved_manifest(repair: &Repair, master: &Master, source: &Source, path: &str) -> Option<String> {
+    let backup = repair.sources.backup.as_ref();
+    let backup = backup.filter(|_| source.is_backup_of(&master.member))?;
+    backup.read(Origin::Master, path).map(file_text)
+}
+
+/// What a master lacks now, by who makes it.
+#[derive(Default)]
+struct Lacking {
+    /// kubeadm's directory for certificates.
+    pki: PathBuf,
+    shared: BTreeSet<PathBuf>,
+    of_etcd: BTreeSet<PathBuf>,
+    /// Entries of [`LEAVES`].
+    leaves: Vec<(&'static str, &'static str)>,
+    /// Entries of [`KUBECONFIGS`].
+    kubeconfigs: Vec<(&'static str, &'static str)>,
+}
+
+fn lacking(repair: &Repair, master: &Master) -> Result<Lacking, ObserveError> {
+    let node = repair.request.spec.node(&master.member);
+    let pods = repair.sources.pods_of(master)?;
+    let mut found = Lacking {
+        pki: certificates_dir(&pods),
+        shared: lacking_files(&node, &pods)?,
+        ..Lacking::default()
+    };
+    for leaf in LEAVES {
+        let pair = ["crt", "key"].map(|it| found.pki.join(leaf.0).with_extension(it));
+        if pair.map(|path| found.shared.remove(&path)).contains(&true) {
+            found.leaves.push(leaf);
+        }
+    }
+    for kubeconfig in KUBECONFIGS {
+        let path = Path::new(kubeconfig.1);
+        let is_lost = found.shared.remove(path) || master.lost_files.contains(path);
+        if is_lost && !stat::exists(node.path(path))? {
+            found.kubeconfigs.push(kubeconfig);
+        }
+    }
+    let flags = ["etcd-cafile", "etcd-certfile", "etcd-keyfile"];
+    for path in pods
+        .iter()
+        .flat_map(|pod| flags.map(|it| pod.flag(it)))
+        .flatten()
+    {
+        found.of_etcd.extend(found.shared.take(Path::new(path)));
+    }
+    if let (Some(setup), _) = member_of(repair, master)? {
+        let [issued, others] = lacking_for_member(&node, &setup)?;
+        found
+            .shared
+            .extend(others.into_iter().filter(|it| !issued.contains(it)));
+        found.of_etcd.extend(issued);
+    }
+    Ok(found)
+}
+
+fn shared_files(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveError> {
+    let (spec, sources) = (&repair.request.spec, &repair.sources);
+    let node = spec.node(&master.member);
+    let found = lacking(repair, master)?;
+    let mut needed = found.shared.clone();
+    let signing = found.leaves.iter().map(|(_, ca)| *ca);
+    for ca in signing.chain(found.kubeconfigs.first().map(|_| "ca")) {
+        needed.extend(["crt", "key"].map(|it| found.pki.join(ca).with_extension(it)));
+    }
+    // No flag names these, but a master without them could not issue certificates any more.
+    let mut wanted = BTreeSet::new();
+    if found.shared.contains(&found.pki.join("front-proxy-ca.crt")) {
+        wanted.insert(found.pki.join("front-proxy-ca.key"));
+    }
+    if !found.of_etcd.is_empty() {
+        wanted.extend(sources.etcd_ca_paths().into_iter().flatten().cloned());
+    }
+    let mut chosen: BTreeMap<PathBuf, &Source> = BTreeMap::new();
+    for path in needed.union(&wanted) {
+        if stat::exists(node.path(path))? {
+            continue;
+        }
+        match sources.of_file(&node, path)? {
+            Some(source) => drop(chosen.insert(path.clone(), source)),
+            None if wanted.contains(path) && !needed.contains(path) => {}
+            None => return Err(sources.lacking(master, &path.display().to_string()).into()),
+        }
+    }
+    for source in chosen.clone().into_values() {
+        for path in Sources::further_files(source) {
+            if !stat::exists(node.path(path))? && !node.is_read_only(path)? {
+                chosen.entry(path.to_owned()).or_insert(source);
+            }
+        }
+    }
+    let mut by_source: BTreeMap<Option<&NodeName>, Vec<PathBuf>> = BTreeMap::new();
+    for (path, source) in chosen {
+        by_source
+            .entry(source.master.as_ref())
+            .or_default()
+            .push(path);
+    }
+    let steps = by_source
+        .into_iter()
+        .map(|(from, paths)| copy(repair, from, paths));
+    Ok(steps.map(|it| Step::new(&node.name, it)).collect())
+}
+
+/// Returns the step that copies files from a master, or from the backup.
+fn copy(repair: &Repair, from: Option<&NodeName>, paths: Vec<PathBuf>) -> Action {
+    if let Some(from) = from {
+        return Action::CopyFromMaster(CopyFromMaster {
+            from: from.clone(),
+            paths,
+            directories: Vec::new(),
+        });
+    }
+    let saved = repair
+        .sources
+        .backup
+        .iter()
+        .flat_map(|it| it.of(Origin::Master));
+    let saved = saved.filter(|file| paths.iter().any(|path| path == file.path));
+    let files = saved.map(|file| files::to_put(file.path, file.mode, file.contents));
+    let what = format!("{} of the backup", counted(paths.len(), "file"));
+    Action::PutFiles(PutFiles::new(what, files.collect()))
+}
+
+/// The certificates can be planned only when their CA is there.
+fn etcd_certificates(
+    repair: &Repair,
+    is_prediction: bool,
+) -> Result<(Plan, Option<CertificateAuthority>), ObserveError> {
+    let (spec, mut masters) = (&repair.request.spec, Vec::new());
+    for master in repair.losses.repaired() {
+        if !lacking(repair, master)?.of_etcd.is_empty() {
+            masters.push(master);
+        }
+    }
+    let Some(first) = masters.first() else {
+        return Ok(Default::default());
+    };
+    let ca = ca_files(&spec.pki);
+    let is_there = |path| stat::is_file(spec.hosts.resolve(path)).unwrap_or(false);
+    if !is_there(&ca.key) || !is_there(&ca.cert) {
+        if is_prediction && repair.sources.etcd_ca_paths().is_some() {
+            return Ok(Default::default());
+        }
+        let what = format!("the key of etcd's CA, {}", ca.key.display());
+        return Err(repair.sources.lacking(first, &what).into());
+    }
+    let nodes = masters.iter().map(|it| it.member.name.clone()).collect();
+    let (certs, found) = observe_certificates(&repair.request, spec, nodes)?;
+    Ok((generate::plan(&certs, &found.observed)?, found.authority))
+}
+
+/// Plans the certificates, kubeconfigs and manifests. A manifest comes last, because it starts a pod.
+fn own_files(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveError> {
+    let found = lacking(repair, master)?;
+    let mut writes = Vec::new();
+    for (name, _) in &found.leaves {
+        let [path, key] = ["crt", "key"].map(|it| found.pki.join(name).with_extension(it));
+        writes.push((vec![format!("certs {name}")], path, Some(key)));
+    }
+    for (name, path) in &found.kubeconfigs {
+        let mut phases = vec![format!("kubeconfig {name}")];
+        // This makes the file name the certificate that the kubelet renews by itself.
+        phases.extend((*path == KUBELET_CONF).then(|| "kubelet-finalize all".to_owned()));
+        writes.push((phases, path.into(), None));
+    }
+    let mut manifests = Vec::new();
+    if let (Some(setup), Some(text)) = member_of(repair, master)? {
+        ensure_restart_keeps_members(&master.member.name, &setup, &FlagChanges::new())?;
+        manifests.push(write_manifest(ETCD_MANIFEST, text));
+    }
+    let source = repair.sources.model_for(master, |_| true).map(|(it, _)| it);
+    for component in &master.lost_manifests {
+        let path = component.manifest();
+        match source.and_then(|it| saved_manifest(repair, master, it, &path)) {
+            Some(text) => manifests.push(write_manifest(&path, text)),
+            None => {
+                let phase = format!(
+                    "control-plane {}",
+                    component.name().trim_start_matches("kube-")
+                );
+                writes.push((vec![phase], path.into(), None));
+            }
+        }
+    }
+    let mut actions = Vec::new();
+    if !writes.is_empty() || !manifests.is_empty() {
+        // This also refuses a backup of another release than the host's.
+        let files = kubeadm_files(repair, master)?;
+        for (phases, path, key) in writes {
+            actions.push(Action::KubeadmWrite(KubeadmWrite {
+                phases,
+                path,
+                key,
+                files: files.clone(),
+            }));
+        }
+    }
+    let actions = actions.into_iter().chain(manifests);
+    Ok(actions
+        .map(|it| Step::new(&master.member.name, it).independent())
+        .collect())
+}
+
+fn write_manifest(path: &str, contents: String) -> Action {
+    Action::WriteFile(WriteFile {
+        what: path.to_owned(),
+        path: path.into(),
+        mode: MANIFEST_MODE,
+        contents,
+        expect: FileExpectation::Absent,
+        starts: None,
+    })
+}
+
+/// Returns the configuration and the patches with which kubeadm writes files like the model's.
+fn kubeadm_files(repair: &Repair, master: &Master) -> Result<Transient<InitFiles>, ObserveError> {
+    let (member, mut spec) = (&master.member, repair.request.spec.clone());
+    let node = spec.node(member);
+    let lacking = || {
+        repair
+            .sources
+            .lacking(master, "the manifests of a control plane as a model")
+    };
+    let (source, model) = repair
+        .sources
+        .model_for(master, |_| true)
+        .ok_or_else(lacking)?;
+    repair.sources.ensure_same_cluster(source, &node)?;
+    let mut model = model.clone();
+    model.certified_names = repair.sources.certified_names(&spec, member);
+    first_master::adopt_releases(&mut spec, &model);
+    let installed = kubeadm::versions(&node.host)?;
+    let (mut config, api) = first_master::configure(&spec, member, &model, installed)?;
+    if let Some(name) = kubelet::observe(&node)?.node_name {
+        config.set_node_name(&name);
+    }
+    let mut patches = Vec::new();
+    if !master.lost_manifests.is_empty() {
+        let nodes = observe_nodes(&spec, [member].into_iter(), &[], None)?;
+        let facts = expected_facts(&spec, member, nodes, &config, api)?;
+        for own in &facts.nodes {
+            let rendered = newcomers::render(&repair.request, &facts, own, &node)?;
+            patches = model.patches(&spec, member, &rendered)?;
+        }
+    }
+    if !patches.is_empty() {
+        config.use_patches(KubeadmJoin::PATCHES);
+    }
+    Ok(Transient::new(InitFiles {
+        config: config.text(),
+        etcd: None,
+        patches,
+    }))
+}
+
+/// A program that still works from memory must not be ended while it lacks a file, such as one at a
+/// path that the cluster file does not know.
+fn ensure_complete(repair: &Repair) -> Result<(), ObserveError> {
+    for master in repair.losses.repaired() {
+        let found = lacking(repair, master)?;
+        if let Some(path) = found.of_etcd.union(&found.shared).next() {
+            let what = format!("{} still lacks {}", master.member.name, path.display());
+            let fix = "put that file there, and run this command again";
+            return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
+        }
+    }
+    Ok(())
+}
+
+/// The masters that are out of service restart together, because their members may need each other.
+/// Those that serve take turns.
+fn start(repair: &Repair) -> Result<Vec<Step>, ObserveError> {
+    let repaired = repair.losses.repaired();
+    let (broken, serving): (Vec<_>, Vec<_>) = repaired.partition(|it| it.is_out_of_service());
+    let mut steps = Vec::new();
+    for master in &broken {
+        steps.extend(restarts(repair, master)?.into_iter().map(Step::independent));
+    }
+    steps.extend(broken.iter().flat_map(|master| waits(repair, master)));
+    for master in serving {
+        steps.extend(restarts(repair, master)?);
+        steps.extend(waits(repair, master));
+    }
+    Ok(steps)
+}
+
+/// A container keeps seeing a directory that was deleted, so it is ended. The kubelet must run for
+/// that, and its second restart ends the pause that it makes after a container has failed.
+fn restarts(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveError> {
+    let node = repair.request.spec.node(&master.member);
+    let kubelet = restart(&node, "kubelet", Starter::Unit("kubelet".to_owned()), true)?;
+    let mut actions = Vec::new();
+    for program in &master.outdated {
+        let component = Component::ALL.into_iter().find(|it| it.name() == *program);
+        let path = match (component, &master.etcd) {
+            (Some(component), _) => component.manifest().into(),
+            (None, Some(setup)) => {
+                ensure_restart_keeps_members(&node.name, setup, &FlagChanges::new())?;
+                setup.path.clone()
+            }
+            (None, None) => ETCD_MANIFEST.into(),
+        };
+        actions.push(restart(&node, program, Starter::Manifest(path), true)?);
+    }
+    let first = (!actions.is_empty()).then(|| kubelet.clone());
+    let actions = first.into_iter().chain(actions).chain([kubelet]);
+    Ok(actions.map(|it| Step::new(&node.name, it)).collect())
+}
+
+/// Returns the step that ends the processes which a program has now.
+pub(in crate::apply::rebuild) fn restart(
+    node: &Node,
+    program: &str,
+    starter: Starter,
+    in_place: bool,
+) -> Result<Action, FileError> {
+    let processes = node.processes(program)?;
+    Ok(Action::RestartProgram(RestartProgram {
+        program: program.to_owned(),
+        starter,
+        old: processes.iter().map(|it| (it.pid, it.started)).collect(),
+        in_place,
+    }))
+}
+
+/// Without most of the members no apiserver can become ready, and the result says so.
+fn waits(repair: &Repair, master: &Master) -> Vec<Step> {
+    let (spec, member) = (&repair.request.spec, &master.member);
+    let with_data = repair.losses.masters.len();
+    if master.cluster_id.is_some() && with_data * 2 <= spec.etcd_members().count() {
+        return Vec::new();
+    }
+    let deadline_seconds = repair.request.add.wait_seconds;
+    let api = Action::WaitApi(WaitApi {
+        api: api_of(spec, member, &member.name),
+        deadline_seconds,
+    });
+    let others = ELECTED.map(|component| {
+        Action::WaitComponent(WaitComponent {
+            program: component.name.to_owned(),
+            port: component.port,
+            deadline_seconds,
+        })
+    });
+    let actions = [api].into_iter().chain(others);
+    actions.map(|it| Step::new(&member.name, it)).collect()
+}
