@@ -23,7 +23,9 @@ impl Guide {
     /// The arguments of every call of this etcdha command.
     pub(crate) fn commands(&self, command: &str) -> Vec<String> {
         let joined = self.blocks().collect::<String>().replace("\\\n", " ");
-        let lines = joined.lines().filter_map(|it| it.strip_prefix("etcdha "));
+        // A block in a list is indented.
+        let lines = joined.lines().map(str::trim_start);
+        let lines = lines.filter_map(|it| it.strip_prefix("etcdha "));
         let calls = lines.filter(|line| line.starts_with(command));
         calls.map(str::to_owned).collect()
     }
