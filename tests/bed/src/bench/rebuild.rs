@@ -17,14 +17,14 @@ const BACK_UP: &str = r#"set -e
 etcdha discover m1
 etcdha snapshot keygen backup.key
 etcdha snapshot save backups/ --recipient "$(sed -n 's/^# public key: //p' backup.key)"
-ssh m1 sudo tar -C / -c etc/kubernetes/pki etc/kubernetes/kubeadm.yaml >files.tar
+ssh m1 sudo tar -C / -c etc/kubernetes/pki root/kubeadm.yaml >files.tar
 "#;
 
 const BY_HAND: &str = "set -e
 ssh m1 sudo tar -C / -x <files.tar
 etcdha snapshot restore backups/ --identity backup.key --name m1 --yes \\
     --bump-revision 1000000000 --mark-compacted
-ssh m1 sudo kubeadm init --config /etc/kubernetes/kubeadm.yaml \\
+ssh m1 sudo kubeadm init --config /root/kubeadm.yaml \\
     --ignore-preflight-errors=DirAvailable--var-lib-etcd \\
     --skip-phases=upload-config,bootstrap-token,addon,show-join-command
 ";
