@@ -72,6 +72,11 @@ impl Operation for RestartProgram {
                 .processes(&self.program)?
                 .iter()
                 .any(|it| self.old.contains(&(it.pid, it.started)));
+            // No process is signalled while the kubelet is down, as it is for a moment when the
+            // step before has restarted it.
+            if let (Starter::Manifest(path), true) = (&self.starter, runs && self.in_place) {
+                static_pod::restart(&context.hosts, node, path, true, progress).await?;
+            }
             Ok((!runs)
                 .then_some(Outcome::Plain)
                 .ok_or_else(|| "the old process still runs".to_owned()))
