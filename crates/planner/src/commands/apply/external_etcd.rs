@@ -99,7 +99,11 @@ fn files(spec: &ClusterSpec, member: &MemberSpec) -> Result<[String; 3], Refusal
     let render =
         |state| render_unit(&unit_config(spec, member, all.clone(), state)).map_err(unrenderable);
     let new = render(ClusterState::New)?;
-    let existing = render(ClusterState::Existing)?;
+    // A single member has no others to join. It gets that state when the cluster grows.
+    let existing = render(match all.len() {
+        1 => ClusterState::New,
+        _ => ClusterState::Existing,
+    })?;
     Ok([new.unit, new.environment, existing.environment])
 }
 
@@ -157,7 +161,9 @@ pub fn plan(spec: &ClusterSpec, hosts: &[EtcdHost], part: Part) -> Result<Vec<St
                 at_boot: true,
             })),
             // Otherwise members with empty disks could bootstrap a second cluster.
-            Part::Verify if host.environment.as_deref() != Some(existing.as_bytes()) => {
+            Part::Verify
+                if new != existing && host.environment.as_deref() != Some(existing.as_bytes()) =>
+            {
                 let before = FileExpectation::of_text(&new);
                 actions.push(write(
                     &service.environment_file,
@@ -186,4 +192,40 @@ fn write(path: &Path, remark: &str, contents: String, expect: FileExpectation) -
         expect,
         starts: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write;
+
+    use super::*;
+
+    /// Returns how many files are written once a new etcd of this size serves.
+    fn rewritten_files(members: usize) -> usize {
+        let mut text = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+                        topology: external\netcd: {version: 3.5.30}\nmembers:\n"
+            .to_owned();
+        for number in 1..=members {
+            writeln!(text, "- {{name: e{number}, address: 10.0.0.{number}}}").unwrap();
+        }
+        let spec = ClusterSpec::parse(&text).unwrap().spec;
+        let bare = |member: &MemberSpec| EtcdHost {
+            member: member.clone(),
+            has_data: false,
+            unit: None,
+            environment: None,
+            account: None,
+            has_binary: true,
+            has_systemd: true,
+        };
+        let hosts: Vec<_> = spec.etcd_members().map(bare).collect();
+        let steps = plan(&spec, &hosts, Part::Verify).unwrap();
+        let writes = |step: &&Step| matches!(step.action, Action::WriteFile(_));
+        steps.iter().filter(writes).count()
+    }
+
+    #[test]
+    fn only_members_that_have_peers_get_the_state_existing() {
+        assert_eq!([1, 3].map(rewritten_files), [0, 3]);
+    }
 }
