@@ -66,7 +66,7 @@ pub use steps::{
     InstallProgram, JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, PutFiles,
     RecordRemoval, SetConfigMapServer, SetServer, WaitApi, WaitFrontend,
 };
-pub use steps::{KeepDirectory, KubeadmWrite};
+pub use steps::{KeepDirectory, KubeadmWrite, ReleaseLeadership};
 pub use target::Target;
 pub use transient::Transient;
 pub use verify_rollback::NotServing;

@@ -53,6 +53,7 @@ mod promote;
 mod pull_image;
 mod put_files;
 mod record_removal;
+mod release_leadership;
 mod reload_service;
 mod remove_dir;
 mod remove_file;
@@ -164,6 +165,7 @@ pub use promote::Promote;
 pub use pull_image::PullImage;
 pub use put_files::{FileToPut, PutFiles};
 pub use record_removal::RecordRemoval;
+pub use release_leadership::ReleaseLeadership;
 pub use reload_service::ReloadService;
 pub use remove_dir::RemoveDir;
 pub use remove_file::RemoveFile;
@@ -498,6 +500,8 @@ actions! {
     KubeadmReset(KubeadmReset),
     /// Deletes the Node object of a host that has no kubelet any more.
     DeleteNode(DeleteNode),
+    /// Ends the leadership of a lost master's controller manager and scheduler.
+    ReleaseLeadership(ReleaseLeadership),
     /// Records in the cluster that an entry with `state: absent` takes effect.
     RecordRemoval(RecordRemoval),
     /// Deletes the join tokens that a killed run has left.
