@@ -58,7 +58,7 @@ pub(super) fn bare(names: &[&str]) -> Masters {
     masters
 }
 
-fn declare(masters: &Masters, names: &[&str], more: &str) {
+pub(super) fn declare(masters: &Masters, names: &[&str], more: &str) {
     let is_external = names.contains(&"e1");
     let tag = Kubernetes::find().etcd_tag(ETCD).unwrap();
     let mut text = format!(

@@ -11,13 +11,15 @@ use super::apply::{
     ENCRYPTION, Fault, container_of, interrupt_every_step, read, reinstall, run_pod,
     with_encryption,
 };
-use super::bare::{bare, edit};
+use super::bare::{bare, declare, edit};
 use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
 
 const PAGE: &str = "emergency/all-masters-lost.md";
 pub(super) const APISERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
+const WIPE_ETCD: &str = "systemctl disable --now etcd && rm -r /etc/etcd /etc/kubernetes/pki \
+                         /var/lib/etcd /var/lib/etcdha /etc/systemd/system/etcd.service";
 
 /// What must outlive the masters.
 pub(super) struct Before {
@@ -296,10 +298,8 @@ fn with_an_external_etcd_the_masters_and_the_members_come_back() {
         reinstall(masters.host("m1"));
     };
     let lose_members = || {
-        let wipe = "systemctl disable --now etcd && rm -r /etc/etcd /etc/kubernetes/pki \
-                    /var/lib/etcd /var/lib/etcdha /etc/systemd/system/etcd.service";
         for name in members {
-            masters.host(name).check(&["sh", "-c", wipe]).unwrap();
+            masters.host(name).check(&["sh", "-c", WIPE_ETCD]).unwrap();
         }
     };
     let later = ["configmap", "later"];
@@ -376,4 +376,41 @@ fn with_an_external_etcd_the_masters_and_the_members_come_back() {
         3,
         "{saved}"
     );
+}
+
+#[test]
+fn a_lost_etcd_moves_to_another_host_with_and_without_its_master() {
+    let masters = &bare(&["e1", "e2", "m1", "w1"]);
+    declare(masters, &["e1", "m1", "w1"], "");
+    for name in ["e1", "e2"] {
+        masters.install_etcd(name);
+        let add_user = ["useradd", "--system", "etcd"];
+        masters.host(name).check(&add_user).unwrap();
+    }
+    masters.run_expecting(0, &["apply", "--yes"]);
+    let before = &back_up(masters);
+    let [old, new] = ["e1", "e2"].map(|name| masters.host(name).address());
+    let command = format!("{} --member e2={new}", documented(0));
+    refused(masters, 3, &command, "[old-master-serves]");
+
+    let restore_onto_e2 = || {
+        restore(masters, &command);
+        let manifest = read(masters.host("m1"), APISERVER);
+        let flag = format!("--etcd-servers=https://{new}:2379\n");
+        assert!(manifest.contains(&flag), "{manifest}");
+        let kubeadm = ["configmap", "-n", "kube-system", "kubeadm-config"];
+        let kubeadm = masters.kubectl("m1").get_json(&kubeadm).unwrap()["data"].to_string();
+        let names = |address| kubeadm.contains(&format!("https://{address}:2379"));
+        assert!(names(new) && !names(old), "{kubeadm}");
+    };
+    masters.host("e1").power_off().unwrap();
+    restore_onto_e2();
+    masters.run_expecting(0, &["status"]);
+
+    // The backup's master also knows only e1.
+    masters.host("m1").power_off().unwrap();
+    reinstall(masters.host("m1"));
+    masters.host("e2").check(&["sh", "-c", WIPE_ETCD]).unwrap();
+    restore_onto_e2();
+    is_back(masters, before, &["m1", "w1"]);
 }

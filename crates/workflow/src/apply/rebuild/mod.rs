@@ -10,6 +10,7 @@ mod data;
 mod files;
 mod first_master;
 mod kept_masters;
+mod kubeadm_config;
 pub mod lost_files;
 mod nodes;
 mod old_hosts;
@@ -301,7 +302,7 @@ impl Rebuild {
         let (mut plan, mut phases) = (Plan::default(), Vec::new());
         let has_master = self.request.lost.has_master;
         for phase in phase::ALL {
-            if !has_master || phase == Phase::TakeOver {
+            if !has_master || matches!(phase, Phase::KubeadmConfig | Phase::TakeOver) {
                 let planned = Box::pin(phase.plan(&self, true)).await?;
                 plan.append_phase(planned.plan.clone());
                 phases.push((phase, planned));

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, list_nodes};
-use etcdha_plan::{Action, DeleteNode, Step, Target};
+use etcdha_plan::{Action, DeleteNode, ReleaseLeadership, Step, Target};
 use etcdha_planner::commands::apply::newcomers::successor::take_over;
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
@@ -31,6 +31,7 @@ fn unanswered(error: &ApiError) -> Refusal {
 pub(super) async fn replace_masters(
     request: &ApplyRequest,
     model: &str,
+    first_revision: i64,
 ) -> Result<Vec<Step>, ObserveError> {
     let (spec, timeout) = (&request.spec, request.access.timeout);
     let deadline = Instant::now() + Duration::from_secs(request.add.wait_seconds);
@@ -53,7 +54,14 @@ pub(super) async fn replace_masters(
     };
     let masters = listed.iter().filter(|node| node.is_control_plane);
     let (own, old): (Vec<_>, Vec<_>) = masters.partition(|node| node.name == first.as_str());
-    let mut steps = Vec::new();
+    let release = ReleaseLeadership {
+        api: api.clone(),
+        first_revision,
+    };
+    let mut steps = vec![Step::new(
+        Target::Cluster,
+        Action::ReleaseLeadership(release),
+    )];
     if own.is_empty() {
         let model = old.iter().min_by_key(|node| node.name != model);
         let object = match model {

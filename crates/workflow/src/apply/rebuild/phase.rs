@@ -9,7 +9,7 @@ use etcdha_planner::commands::apply::join;
 use etcdha_planner::commands::apply::stage::of_steps;
 
 use super::progress::Marker;
-use super::{Rebuild, data, files, first_master, kept_masters, nodes};
+use super::{Rebuild, data, files, first_master, kept_masters, kubeadm_config, nodes};
 use crate::apply::create::etcd;
 use crate::apply::{http_proxy, stage};
 use crate::run::phases::{self, PlannedPhase};
@@ -27,11 +27,13 @@ pub(super) enum Phase {
     Etcd(Part),
     Data,
     FirstMaster,
+    KeptMasters,
+    KubeadmConfig,
     TakeOver,
 }
 
 /// The data is in place before anything starts, so no kubelet ever sees an empty cluster.
-pub(super) const ALL: [Phase; 12] = [
+pub(super) const ALL: [Phase; 14] = [
     Phase::Packages,
     Phase::Preflight,
     Phase::Prepare,
@@ -43,6 +45,8 @@ pub(super) const ALL: [Phase; 12] = [
     Phase::Etcd(Part::Start),
     Phase::Etcd(Part::Verify),
     Phase::FirstMaster,
+    Phase::KeptMasters,
+    Phase::KubeadmConfig,
     Phase::TakeOver,
 ];
 
@@ -56,7 +60,10 @@ impl phases::Phase for Phase {
 
     /// These can be planned only when the CA is back, and when an apiserver serves.
     fn may_gain_work(&self) -> bool {
-        matches!(self, Self::EtcdCertificates | Self::TakeOver)
+        matches!(
+            self,
+            Self::EtcdCertificates | Self::KubeadmConfig | Self::TakeOver
+        )
     }
 }
 
@@ -74,6 +81,8 @@ impl Phase {
             Self::Etcd(Part::Start) => "start etcd",
             Self::Etcd(Part::Verify) => "verify etcd",
             Self::FirstMaster => "start the first master",
+            Self::KeptMasters => "connect the apiservers to the restored etcd",
+            Self::KubeadmConfig => "update kubeadm's configuration",
             Self::TakeOver => "take over from the lost hosts",
         }
     }
@@ -128,6 +137,12 @@ impl Phase {
                 Some(old) => first_master::start(apply, bare, old, is_prediction)?,
                 None => Plan::default(),
             },
+            (Self::KeptMasters, _) if request.lost.keeps_masters => {
+                of_steps(kept_masters::reconnect(apply)?)
+            }
+            (Self::KubeadmConfig, _) if !is_prediction => {
+                Box::pin(kubeadm_config::plan(request)).await?
+            }
             (Self::TakeOver, _) => Box::pin(take_over(rebuild, is_prediction)).await?,
             _ => Plan::default(),
         };
@@ -145,10 +160,8 @@ impl Phase {
 async fn take_over(rebuild: &Rebuild, is_prediction: bool) -> Result<Plan, ObserveError> {
     let (request, mut steps) = (&rebuild.request, Vec::new());
     if let Some(old) = rebuild.old_master.as_ref().filter(|_| !is_prediction) {
-        steps = nodes::replace_masters(&request.apply, &old.name).await?;
-    }
-    if request.lost.keeps_masters {
-        steps = kept_masters::reconnect(&request.apply)?;
+        steps = nodes::replace_masters(&request.apply, &old.name, rebuild.marker.first_revision)
+            .await?;
     }
     steps.extend(data::marks(request, &rebuild.marker)?);
     let serving = Marker {
