@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::Operation;
 use super::backup::back_up;
 use super::display::duration;
-use super::static_pod::{ETCD, exit_of_etcd, explain};
+use super::static_pod::{ETCD, FirstExit, exit_of_etcd, explain};
 use super::wait_apiserver::INTERVAL;
 use crate::context::Context;
 use crate::engine::Progress;
@@ -65,11 +65,12 @@ impl Operation for WaitRestarted {
     ) -> Result<Outcome, StepError> {
         let (access, node) = (context.access()?, context.node(on)?);
         let poll = Poll::for_seconds(self.deadline_seconds, INTERVAL).reporting(progress);
+        let first_exit = FirstExit::default();
         let waited = poll
             .until(format!("the new etcd of {on}"), async || {
                 let answer = self.check(access, node).await;
                 if answer.is_err()
-                    && let Some(exit) = exit_of_etcd(node, self.unit.as_deref()).await
+                    && let Some(exit) = exit_of_etcd(node, self.unit.as_deref(), &first_exit).await
                 {
                     return Err(exit);
                 }

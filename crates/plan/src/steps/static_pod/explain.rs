@@ -2,8 +2,9 @@
 //!
 //! This runs before the rollback, because the kubelet deletes the logs of a removed pod.
 
-use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::cell::RefCell;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
 
 use etcdha_host::node::{Node, pod_log};
 use etcdha_host::{files, stat, systemd};
@@ -11,7 +12,7 @@ use etcdha_model::{RefusalId, shell_word};
 use tokio::time::sleep;
 
 use super::pod::{ETCD, MANIFESTS, Pod};
-use super::{kubelet_is_down, may_signal};
+use super::{RETRY, kubelet_is_down, may_signal};
 use crate::context::Context;
 use crate::step::StepError;
 
@@ -47,13 +48,20 @@ fn silent_service(node: &Node, name: &str) -> Option<Diagnosis> {
     })
 }
 
+/// The log of a container that has exited once, and when that was first seen.
+pub(in crate::steps) type FirstExit = RefCell<Option<(PathBuf, Instant)>>;
+
 /// Returns the error for a new etcd that has exited, with its own last lines. It is `None` while the
 /// process runs or has yet to start, and if the host does not show either.
-pub(in crate::steps) async fn exit_of_etcd(node: &Node, unit: Option<&str>) -> Option<StepError> {
+pub(in crate::steps) async fn exit_of_etcd(
+    node: &Node,
+    unit: Option<&str>,
+    first_exit: &FirstExit,
+) -> Option<StepError> {
     let on = &node.name;
     let lines = match unit {
         Some(unit) => exit_of_service(node, unit).await?,
-        None => exit_of_pod(node)?,
+        None => exit_of_pod(node, first_exit, Instant::now())?,
     };
     let mut reasons: Vec<_> = lines
         .iter()
@@ -85,13 +93,34 @@ async fn exit_of_service(node: &Node, unit: &str) -> Option<Vec<String>> {
     Some(pod_log::exit_of_service(&journal))
 }
 
-fn exit_of_pod(node: &Node) -> Option<Vec<String>> {
+/// A kubelet that is behind may start the pod of the previous manifest after that was replaced. It
+/// does not restart such a pod, and soon starts the right one. So a single exit counts only if no
+/// other pod has followed in that time.
+pub(super) fn exit_of_pod(
+    node: &Node,
+    first_exit: &FirstExit,
+    now: Instant,
+) -> Option<Vec<String>> {
     // The logs are listed first, so that a process which has written one is seen if it still runs.
     let logs = find(node, ETCD)?.logs_of_new_pod().ok()?;
-    let has_exited = logs.len() > 1 || (node.host.can_run() && !node.runs(ETCD).ok()?);
-    let log = tail(node, logs.last().filter(|_| has_exited)?)?;
+    let oldest = logs.last()?;
+    if logs.len() == 1 {
+        let is_gone = node.host.can_run() && !node.runs(ETCD).ok()?;
+        if !is_gone || !has_stayed(first_exit, oldest, now) {
+            return None;
+        }
+    }
+    let log = tail(node, oldest)?;
     let known = pod_log::reason(&log).filter(|reason| reason.is_fatal);
     Some(known.map_or_else(|| pod_log::last_lines(&log), |reason| vec![reason.text]))
+}
+
+/// Notes that the container of this log has exited. Returns true if that was seen long enough ago.
+pub(super) fn has_stayed(first_exit: &FirstExit, log: &Path, now: Instant) -> bool {
+    let mut seen = first_exit.borrow_mut();
+    seen.take_if(|(earlier, _)| earlier != log);
+    let (_, since) = seen.get_or_insert_with(|| (log.to_owned(), now));
+    now.duration_since(*since) >= RETRY
 }
 
 /// Returns true if a container has logged a fatal message since the manifest was written.

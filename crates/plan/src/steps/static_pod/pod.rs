@@ -187,16 +187,19 @@ impl<'a> Pod<'a> {
         self.logs_of(self.instances()?)
     }
 
-    /// Like [`Pod::logs`], without those of an old pod whose container the kubelet has started again.
+    /// Like [`Pod::logs`], but only of the pod that the kubelet has made last. It may have started an
+    /// old pod or its container after the manifest was written.
     pub(super) fn logs_of_new_pod(&self) -> Result<Vec<PathBuf>, FileError> {
         let written = self.written()?;
         let mut new = Vec::new();
         for instance in self.instances()? {
-            if readable(self.node.modified(&instance.logs))? >= written {
-                new.push(instance);
+            let made = readable(self.node.modified(&instance.logs))?;
+            if made >= written {
+                new.push((made, instance));
             }
         }
-        self.logs_of(new)
+        let last = new.into_iter().max_by_key(|(made, _)| *made);
+        self.logs_of(Vec::from_iter(last.map(|(_, instance)| instance)))
     }
 
     fn logs_of(&self, instances: Vec<Instance>) -> Result<Vec<PathBuf>, FileError> {

@@ -194,3 +194,34 @@ async fn no_step_takes_the_log_of_a_stopped_pod_for_the_start_of_its_manifest() 
     std::fs::remove_dir_all(host.0.path().join("proc")).unwrap();
     assert_eq!(appearance_after_stop(&host.pod()).unwrap(), Appearance::Yes);
 }
+
+#[test]
+fn the_exit_of_a_pod_that_the_kubelet_has_started_late_is_not_that_of_the_new_one() {
+    let (host, first_exit) = (Host::new("--new"), FirstExit::default());
+    let exit = || explain::exit_of_pod(&host.1, &first_exit, std::time::Instant::now());
+    host.log("etcd-m1", "aa", 2, "the old pod fails");
+    host.log("etcd-m1", "bb", 4, "the new pod starts");
+    assert_eq!(exit(), None);
+
+    let time = Timestamp::from_second(Timestamp::now().as_second() + 6).unwrap();
+    let restart = "/var/log/pods/kube-system_etcd-m1_bb/etcd/1.log";
+    host.write(restart, &format!("{time} stderr F it starts again\n"));
+    assert_eq!(exit().unwrap(), ["the new pod starts"]);
+}
+
+#[test]
+fn a_single_exit_counts_only_if_no_other_pod_follows() {
+    let (first_exit, begin) = (FirstExit::default(), std::time::Instant::now());
+    let looks = [
+        ("old", 0),
+        ("old", 19),
+        ("new", 25),
+        ("new", 44),
+        ("new", 45),
+    ];
+    let counts = looks.map(|(log, seconds)| {
+        let now = begin + Duration::from_secs(seconds);
+        explain::has_stayed(&first_exit, Path::new(log), now)
+    });
+    assert_eq!(counts, [false, false, false, false, true]);
+}
