@@ -91,7 +91,8 @@ pub(super) fn run(
     if backup.is_none() {
         backup = open_files()?;
     }
-    if backup.is_none() && lost.keeps_masters() && hosts.is_empty() {
+    let has_masters = request.spec.control_planes().next().is_some();
+    if backup.is_none() && (lost.keeps_masters() || !has_masters) && hosts.is_empty() {
         // An ordinary restore says how to set the members up by hand.
         return Ok(ControlFlow::Continue(declared));
     }

@@ -37,7 +37,7 @@ pub(super) async fn plan(request: &RebuildRequest) -> Result<Plan, ObserveError>
         match found.failure() {
             None => break found,
             Some(_) if Instant::now() < deadline => sleep(INTERVAL).await,
-            Some(why) => return Err(unread(&why.to_string()).into()),
+            Some(why) => return Err(unread(why).into()),
         }
     };
     update_endpoints(&kubernetes, spec, &lost, &present, &mut plan, 0);

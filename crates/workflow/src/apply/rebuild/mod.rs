@@ -120,7 +120,7 @@ fn incomplete(missing: &str) -> Refusal {
 
 /// Returns the refusal for a snapshot that was saved without the files for a rebuild.
 pub fn no_files() -> Refusal {
-    let what = "all masters are bare hosts, and the snapshot was saved without their CAs and keys";
+    let what = "the hosts are bare, and the snapshot was saved without their CAs and keys";
     let fix = "name a snapshot that was saved with a recipient; if there is none, see \
                docs/emergency/all-masters-lost.md";
     Refusal::new(RefusalId::BackupIncomplete, what, fix)
