@@ -8,7 +8,7 @@ use etcdha_testbed::{BedConfig, Host, run, wait};
 
 use super::masters::{Masters, READY};
 use crate::guide::{Guide, words};
-use crate::support::{PROGRAM, binary};
+use crate::support::{PROGRAM, binary, json};
 
 const VIP: &str = "169.254.247.1";
 const NAME: &str = "api.prod.test";
@@ -128,12 +128,25 @@ fn the_pod_stays_if_the_unit_does_not_run(masters: &Masters) {
 
 fn the_snapshot_pod_saves(masters: &Masters, image: &str) {
     let install = "snapshot schedule install --as static-pod /var/backups/etcd --keep-last 28";
-    let install = format!("{install} --image {image}");
+    let key = masters.run_expecting(0, &words("snapshot keygen backup.key -o json"));
+    let key = json(&key.stdout);
+    let recipient = key["recipient"].as_str().unwrap();
+    let install = format!("{install} --image {image} --recipient {recipient}");
     etcdha(masters, 0, &install);
     let list = ["snapshot", "list", "-o", "json"];
     let backups = masters.host("m1").path("/var/backups/etcd");
-    let listed = run(Command::new(binary()).args(list).arg(backups)).unwrap();
+    let listed = run(Command::new(binary()).args(list).arg(&backups)).unwrap();
     assert!(listed.stdout.contains("\"proven\""), "{listed:?}");
+
+    // The pod can't read its host, and still its backup has the keys of the cluster.
+    let mut extract = Command::new(binary());
+    extract.args(["snapshot", "extract"]).arg(backups);
+    extract.arg("--identity").arg(masters.file("backup.key"));
+    run(extract.arg("--out").arg(masters.file("extracted"))).unwrap();
+    let path = "/etc/kubernetes/pki/sa.key";
+    let extracted = fs::read(masters.file(&format!("extracted/master{path}"))).unwrap();
+    assert!(extracted == fs::read(masters.host("m1").path(path)).unwrap());
+
     let again = etcdha(masters, 0, &install);
     assert!(again.contains("in place already"), "{again}");
 }
