@@ -163,6 +163,8 @@ impl StoreServer {
         entries(&self.root.join(".minio.sys/multipart"))
             .flat_map(|key| entries(&key.path()))
             .map(|upload| upload.path())
+            // A part that is stored just after an abort can leave a directory that is no upload.
+            .filter(|upload| upload.join("xl.meta").exists())
             .collect()
     }
 

@@ -373,7 +373,9 @@ async fn random_history(release: EtcdRelease) {
     let start = |index: usize| Some(backup.start(names[index], names[index], &names));
     let mut servers = [0, 1, 2].map(start);
     let mut client = backup.client(servers[2].as_ref().unwrap()).await;
-    let followers = [0, 1].map(|it| backup.follow(it + 1, servers[it].as_ref().unwrap(), "100ms"));
+    let follow =
+        |number, server: &Option<Server>| backup.follow(number, server.as_ref().unwrap(), "100ms");
+    let mut followers = [0, 1].map(|it| follow(it + 1, &servers[it]));
     let (mut random, mut leases) = (Random(seed()), Vec::new());
     let (mut samples, mut first) = (Vec::new(), 0);
     for follower in &followers {
@@ -382,6 +384,14 @@ async fn random_history(release: EtcdRelease) {
     for round in 0..4 {
         let killed_at = 20 + random.below(200);
         for step in 0..300 {
+            // On a busy machine, a follower pauses for minutes after a hash. A new one does not.
+            if (round, step) == (3, 19) {
+                for follower in followers {
+                    follower.caught_up(&mut client).await;
+                    follower.stop();
+                }
+                followers = [1, 2].map(|number| follow(number, &servers[2]));
+            }
             if step == killed_at {
                 servers[round % 2] = None;
             }
@@ -425,6 +435,10 @@ async fn random_history(release: EtcdRelease) {
             expected.0
         );
     }
+    assert_has_recorded_hash(&backup);
+}
+
+fn assert_has_recorded_hash(backup: &Backup) {
     let said = backup.expect(0, "verify", &["--at", "latest"]).stderr;
     let proven = said.split("HashKV up to revision ").nth(1).unwrap();
     let proven: i64 = proven.split('.').next().unwrap().parse().unwrap();
