@@ -95,7 +95,7 @@ async fn exit_of_service(node: &Node, unit: &str) -> Option<Vec<String>> {
 
 /// A kubelet that is behind may start the pod of the previous manifest after that was replaced. It
 /// does not restart such a pod, and soon starts the right one. So a single exit counts only if no
-/// other pod has followed in that time.
+/// other pod has followed within `RETRY`.
 pub(super) fn exit_of_pod(
     node: &Node,
     first_exit: &FirstExit,
