@@ -6,6 +6,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use etcdha_host::node::Process;
 use etcdha_host::systemd::launch;
 use serde::{Deserialize, Serialize};
 
@@ -67,15 +68,13 @@ impl Operation for RestartProgram {
                 static_pod::restart(&context.hosts, node, path, self.in_place, progress).await?;
             }
         }
+        let is_old = |process: &Process| self.old.contains(&(process.pid, process.started));
         let check = async || {
-            let runs = node
-                .processes(&self.program)?
-                .iter()
-                .any(|it| self.old.contains(&(it.pid, it.started)));
+            let runs = node.processes(&self.program)?.iter().any(is_old);
             // No process is signalled while the kubelet is down, as it is for a moment when the
             // step before has restarted it.
             if let (Starter::Manifest(path), true) = (&self.starter, runs && self.in_place) {
-                static_pod::restart(&context.hosts, node, path, true, progress).await?;
+                static_pod::end_container(&context.hosts, node, path, is_old, progress).await?;
             }
             Ok((!runs)
                 .then_some(Outcome::Plain)

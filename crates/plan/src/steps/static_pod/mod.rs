@@ -282,8 +282,21 @@ pub(super) async fn restart(
         );
         return replace(hosts, node, path, &text, mode, progress).await;
     }
+    end_container(hosts, node, path, |_| true, progress).await
+}
+
+/// Ends those processes of the pod at `path` for which `is_old` holds. The kubelet starts new ones.
+pub(super) async fn end_container(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    is_old: impl Fn(&Process) -> bool,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
     if let Some(pod) = Pod::read(node, path)? {
-        end(hosts, &pod, &pod.processes()?, progress).await?;
+        let mut old = pod.processes()?;
+        old.retain(is_old);
+        end(hosts, &pod, &old, progress).await?;
     }
     Ok(())
 }
