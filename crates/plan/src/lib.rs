@@ -27,6 +27,7 @@ pub use engine::{
     stop_if_interrupted,
 };
 pub use journal::Journal;
+pub use poll::Poll;
 pub use receipt::{
     ClusterRecord, MemberRecord, Options, Receipt, ReceiptError, Request, RunResult, StepRecord,
     StepState,

@@ -10,7 +10,7 @@ use crate::step::StepError;
 
 /// How long and how often to check. There is always at least one check, and none is cut short.
 #[derive(Clone, Copy)]
-pub(crate) struct Poll<'a> {
+pub struct Poll<'a> {
     timeout: Duration,
     interval: Duration,
     steady: u32,
@@ -27,7 +27,8 @@ impl<'a> Poll<'a> {
         }
     }
 
-    pub(crate) fn for_seconds(seconds: u64, interval: Duration) -> Self {
+    /// Checks at this interval for this many seconds.
+    pub fn for_seconds(seconds: u64, interval: Duration) -> Self {
         Self::new(Duration::from_secs(seconds), interval)
     }
 
@@ -81,11 +82,14 @@ impl<'a> Poll<'a> {
     }
 
     /// Repeats `attempt` while its error `is_transient`. After the timeout, returns that error.
-    pub(crate) async fn retry<T>(
+    ///
+    /// # Errors
+    /// The error of the last attempt.
+    pub async fn retry<T, E>(
         self,
-        is_transient: impl Fn(&StepError) -> bool,
-        attempt: impl AsyncFn() -> Result<T, StepError>,
-    ) -> Result<T, StepError> {
+        is_transient: impl Fn(&E) -> bool,
+        attempt: impl AsyncFn() -> Result<T, E>,
+    ) -> Result<T, E> {
         let begin = Instant::now();
         loop {
             match attempt().await {

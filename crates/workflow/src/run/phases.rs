@@ -51,6 +51,8 @@ pub struct PhaseResult<S> {
     pub outcomes: Vec<Outcome>,
     /// What writers have noticed.
     pub availability: AvailabilityReport,
+    /// The warnings that its prediction did not have, and that nobody has therefore seen.
+    pub late_warnings: Vec<String>,
 }
 
 /// The phases of a command, each with the plan that was shown.
@@ -78,6 +80,7 @@ impl<S> PlannedPhase<S> {
             summary: self.summary,
             outcomes: Vec::new(),
             availability: AvailabilityReport::default(),
+            late_warnings: Vec::new(),
         }
     }
 }
@@ -102,10 +105,13 @@ impl<P: Phase> Phases<P> {
                 results.push(planned.unchanged());
                 continue;
             }
+            let shown = planned.plan.notes.clone();
             if is_outdated {
                 tracing::debug!(phase = planned.plan.headline, "planning the phase again");
                 (run, planned) = run.plan_next(Box::pin(phase.plan_now(shared))).await?;
             }
+            let late_warnings = planned.plan.warnings().filter(|it| !shown.contains(it));
+            let late_warnings = late_warnings.cloned().collect();
             let later = phases
                 .as_slice()
                 .iter()
@@ -119,6 +125,7 @@ impl<P: Phase> Phases<P> {
             results.push(PhaseResult {
                 summary: planned.summary,
                 outcomes,
+                late_warnings,
                 availability: match probe {
                     Some(probe) => probe.finish().await,
                     None => AvailabilityReport::default(),

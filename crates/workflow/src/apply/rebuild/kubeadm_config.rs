@@ -3,12 +3,12 @@
 //! The restored data lists the lost members. `kubeadm upgrade` and `kubeadm join` would write
 //! apiservers that use those.
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use etcdha_model::{MemberSpec, Role, Topology};
-use etcdha_plan::Plan;
+use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, PeerUrl, Role, Topology, some_of};
+use etcdha_plan::{Plan, Poll};
 use etcdha_planner::kubeadm_config::{unread, update_endpoints};
-use tokio::time::sleep;
 
 use super::{RebuildRequest, cluster_file};
 use crate::ObserveError;
@@ -16,30 +16,93 @@ use crate::collect::observe_kubernetes;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
+/// Describes the edit for the operator, who has to agree before the ConfigMap can be read.
+pub(super) fn announcement(request: &RebuildRequest) -> Option<String> {
+    let lost: Vec<_> = lost(request).iter().map(ToString::to_string).collect();
+    (!lost.is_empty()).then(|| {
+        format!(
+            "In the ConfigMap kubeadm-config, the new members of etcd take the place of {}.",
+            some_of(lost.iter().map(String::as_str))
+        )
+    })
+}
+
 /// Plans the edit, once an apiserver serves. The plan is empty unless a member has been replaced.
 pub(super) async fn plan(request: &RebuildRequest) -> Result<Plan, ObserveError> {
     let (apply, spec, mut plan) = (&request.apply, &request.apply.spec, Plan::default());
-    if spec.topology != Topology::External || spec.control_planes().next().is_none() {
-        return Ok(plan);
-    }
-    let url = |member: &MemberSpec| spec.client_url(member);
-    let present: Vec<_> = spec.etcd_members().map(url).collect();
-    let former = cluster_file::former_members(&request.backup, spec.topology);
-    let lost = former.iter().chain(&spec.absent);
-    let lost = lost.filter(|it| it.roles.contains(&Role::Etcd)).map(url);
-    let lost: Vec<_> = lost.filter(|it| !present.contains(it)).collect();
+    let lost = lost(request);
     if lost.is_empty() {
         return Ok(plan);
     }
-    let deadline = Instant::now() + Duration::from_secs(apply.add.wait_seconds);
-    let kubernetes = loop {
+    let read = async || {
         let found = observe_kubernetes(spec, None, apply.access.timeout).await;
-        match found.failure() {
-            None => break found,
-            Some(_) if Instant::now() < deadline => sleep(INTERVAL).await,
-            Some(why) => return Err(unread(why).into()),
-        }
+        found.failure().map(unread).map_or(Ok(found), Err)
     };
+    let poll = Poll::for_seconds(apply.add.wait_seconds, INTERVAL);
+    let kubernetes = poll.retry(|_| true, read).await?;
+    let present: Vec<_> = spec.etcd_members().map(|it| spec.client_url(it)).collect();
     update_endpoints(&kubernetes, spec, &lost, &present, &mut plan, 0);
     Ok(plan)
+}
+
+fn lost(request: &RebuildRequest) -> Vec<ClientUrl> {
+    let spec = &request.apply.spec;
+    let declared = cluster_file::former_members(&request.backup, spec.topology);
+    let recorded = request.record.iter().flat_map(|it| &it.cluster.members);
+    let peer_urls = recorded.flat_map(|member| &member.peer_urls);
+    let peer_urls: Vec<_> = peer_urls.filter_map(|url| url.parse().ok()).collect();
+    lost_urls(spec, &declared, &peer_urls)
+}
+
+/// Returns the client URLs of the members that are gone. `declared` are the entries of the backup's
+/// cluster file. That file may have been outdated, so `peer_urls` are those that etcd listed.
+fn lost_urls(spec: &ClusterSpec, declared: &[MemberSpec], peer_urls: &[PeerUrl]) -> Vec<ClientUrl> {
+    if spec.topology != Topology::External || spec.control_planes().next().is_none() {
+        return Vec::new();
+    }
+    let is_present = |host: &Host| {
+        spec.etcd_members().any(|member| {
+            let mut addresses = member.addresses().map(Host::Ip);
+            spec.peer_url(member).0.host == *host || addresses.any(|it| it == *host)
+        })
+    };
+    let hosts = peer_urls.iter().map(|url| url.0.host.clone());
+    let hosts = hosts.filter(|host| !is_present(host));
+    let mut urls: BTreeSet<_> = hosts.map(|host| spec.etcd.client_url(host).0).collect();
+    let entries = declared.iter().chain(&spec.absent);
+    let entries = entries.filter(|it| it.roles.contains(&Role::Etcd));
+    urls.extend(entries.map(|it| spec.client_url(it).0));
+    for member in spec.etcd_members() {
+        urls.remove(&spec.client_url(member).0);
+    }
+    urls.into_iter().map(ClientUrl).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster(members: &str) -> ClusterSpec {
+        let file = format!(
+            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\ntopology: external\n\
+             etcd: {{version: 3.5.16}}\nmembers: [{members}]\n"
+        );
+        ClusterSpec::parse(&file).unwrap().spec
+    }
+
+    #[test]
+    fn a_member_that_only_etcd_listed_is_lost_too_and_one_that_stays_is_not() {
+        let stays = "{name: e4, address: 10.0.0.4, extraAddresses: [10.1.0.4]}";
+        let master = "{name: m1, address: 10.0.0.11, roles: [control-plane]}";
+        let saved = cluster(&format!("{{name: e1, address: 10.0.0.1}}, {master}"));
+        let listed = ["https://10.0.0.2:2380", "https://10.1.0.4:2380"];
+        let listed = listed.map(|url| url.parse().unwrap());
+        let lost = |members: &str| lost_urls(&cluster(members), &saved.members, &listed);
+        let expected = ["https://10.0.0.1:2379", "https://10.0.0.2:2379"];
+        assert_eq!(
+            lost(&format!("{stays}, {master}")),
+            expected.map(|url| url.parse::<ClientUrl>().unwrap())
+        );
+        assert_eq!(lost(stays), [], "there is no Kubernetes");
+    }
 }

@@ -332,8 +332,13 @@ impl Rebuild {
                 self.snapshot.summary.revision
             ),
         }];
+        lines.extend(kubeadm_config::announcement(&self.request));
         if self.old_master.is_some() {
-            lines.push("The Nodes of the lost masters are deleted.".to_owned());
+            lines.push(
+                "The Nodes of the lost masters are deleted, and the Leases of their controller \
+                 manager and scheduler are ended."
+                    .to_owned(),
+            );
             lines.push(
                 "Once the first master serves, the rest is planned as by etcdha apply, and the \
                  workers are pointed at the new masters."
@@ -430,7 +435,9 @@ impl PlannedRebuild {
                     planned: phases,
                     are_predictions: true,
                 };
-                (run, _) = Box::pin(phases.apply(&*rebuild, run, &later, events)).await?;
+                let results;
+                (run, results) = Box::pin(phases.apply(&*rebuild, run, &later, events)).await?;
+                warnings.extend(results.into_iter().flat_map(|it| it.late_warnings));
                 let mut rest = None;
                 if rebuild.old_master.is_some() {
                     let planning = Box::pin(plan_change(rebuild.request.apply, true));

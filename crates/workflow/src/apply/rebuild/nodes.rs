@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, list_nodes};
-use etcdha_plan::{Action, DeleteNode, ReleaseLeadership, Step, Target};
+use etcdha_plan::{Action, DeleteNode, Poll, ReleaseLeadership, Step, Target};
 use etcdha_planner::commands::apply::newcomers::successor::take_over;
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
@@ -34,24 +34,18 @@ pub(super) async fn replace_masters(
     first_revision: i64,
 ) -> Result<Vec<Step>, ObserveError> {
     let (spec, timeout) = (&request.spec, request.access.timeout);
-    let deadline = Instant::now() + Duration::from_secs(request.add.wait_seconds);
-    let (first, api, access, listed) = loop {
-        let look = async {
-            let (first, api, access) =
-                find_source(spec, &preflight::reachable(spec), timeout).await?;
-            let listed = list_nodes(&access).await.map_err(|it| unanswered(&it))?;
-            if listed.iter().all(|node| node.name != first.name.as_str()) {
-                let why = format!("the kubelet of {} has not registered its Node", first.name);
-                return Err(no_apiserver(&[why]).into());
-            }
-            Ok::<_, ObserveError>((first.name, api, access, listed))
-        };
-        match look.await {
-            Ok(found) => break found,
-            Err(ObserveError::Refused(_)) if Instant::now() < deadline => sleep(INTERVAL).await,
-            Err(error) => return Err(error),
+    let look = async || {
+        let (first, api, access) = find_source(spec, &preflight::reachable(spec), timeout).await?;
+        let listed = list_nodes(&access).await.map_err(|it| unanswered(&it))?;
+        if listed.iter().all(|node| node.name != first.name.as_str()) {
+            let why = format!("the kubelet of {} has not registered its Node", first.name);
+            return Err(no_apiserver(&[why]).into());
         }
+        Ok((first.name, api, access, listed))
     };
+    let may_pass = |error: &ObserveError| matches!(error, ObserveError::Refused(_));
+    let poll = Poll::for_seconds(request.add.wait_seconds, INTERVAL);
+    let (first, api, access, listed) = poll.retry(may_pass, look).await?;
     let masters = listed.iter().filter(|node| node.is_control_plane);
     let (own, old): (Vec<_>, Vec<_>) = masters.partition(|node| node.name == first.as_str());
     let release = ReleaseLeadership {
