@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::super::fixture::Fixture;
 use super::super::store::key;
-use super::{Backup, contents, restore_plainly, until, write};
+use super::backup::{Backup, contents, restore_plainly, until, write};
 
 fn backup(release: EtcdRelease) -> Backup {
     Backup::new(Fixture::new(["m1", "judge"]), release)

@@ -7,7 +7,7 @@ use etcdha_testbed::EtcdRelease;
 use tokio::time::sleep;
 
 use super::super::fixture::Fixture;
-use super::{Backup, Follower, Random, change_at_random, compact, write};
+use super::backup::{Backup, Follower, Random, change_at_random, compact, write};
 use crate::support::{TIMEOUT, seed};
 
 /// Returns the revision up to which the latest moment matches a recorded HashKV. A write comes
