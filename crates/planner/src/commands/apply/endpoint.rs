@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use etcdha_inventory::matching::endpoint_owner;
 use etcdha_inventory::nodes::NameUse;
-use etcdha_model::{ClusterSpec, DEFAULT_VIP, DEFAULT_VIP6, Endpoint, Host, NodeName};
+use etcdha_model::{ClusterSpec, DEFAULT_VIP, DEFAULT_VIP6, Endpoint, Host, NodeName, Role};
 
 /// The cluster file's endpoint, unless it is a master's own address.
 pub fn shared_endpoint(spec: &ClusterSpec) -> Option<Endpoint> {
@@ -16,7 +16,8 @@ pub fn shared_endpoint(spec: &ClusterSpec) -> Option<Endpoint> {
 /// name of the operator's that leads to one master is kept, and the front end takes it over.
 pub fn default_endpoint(spec: &ClusterSpec, declared: NameUse) -> Option<(Endpoint, IpAddr)> {
     // The cluster's clients may use a master that is to leave.
-    let absent = spec.absent.iter().filter(|absent| !absent.is_worker());
+    let absent = spec.absent.iter();
+    let absent = absent.filter(|it| it.roles.contains(&Role::ControlPlane));
     let enough = usize::from(spec.frontend.proxy.program.is_none());
     let master = spec.control_planes().chain(absent).nth(enough)?;
     let vip = spec.frontend.vip.unwrap_or(match master.address {

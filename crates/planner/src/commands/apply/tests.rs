@@ -471,7 +471,14 @@ fn only_several_masters_without_an_endpoint_get_the_default() {
         let text = format!("{HEAD}apiserver: {{controlPlaneEndpoint: '{endpoint}'}}\n");
         assert_eq!(default(&text), *expected, "{endpoint}");
     }
-    assert_eq!(default(HEAD.split("- {name: m2").next().unwrap()), None);
+    let single = HEAD.split("- {name: m2").next().unwrap();
+    assert_eq!(default(single), None);
+    let leaving = |roles| {
+        let entry = format!("- {{name: old, address: 10.0.0.9, state: absent, roles: [{roles}]}}");
+        default(&format!("{single}{entry}\n"))
+    };
+    assert_eq!(leaving("etcd, control-plane"), stock);
+    assert_eq!(leaving("etcd"), None, "a host of etcd is not a master");
 }
 
 /// The cluster after an `apply` that could not reach a worker.
