@@ -130,7 +130,7 @@ fn all_lost_data_comes_back_by_one_command(masters: &Masters) -> String {
     controllers_resume(masters);
 
     create(masters, "after");
-    let again = masters.run_expecting(0, &words[..5]);
+    let again = masters.run_expecting(0, &words[..3]);
     assert!(again.stdout.contains("Nothing to do"), "{}", again.stdout);
     assert!(has(masters, "m3", "after"));
     took
