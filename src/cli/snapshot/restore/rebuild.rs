@@ -78,7 +78,11 @@ pub(super) fn run(
     let spec = without_lost(&declared, args);
     let mut request =
         crate::cli::apply::request_for(spec, &file.file.path, &args.etcd, args.wait, session)?;
-    let lost = rebuild::find(&request.spec).map_err(etcd::observe_error)?;
+    let lost = match rebuild::find(&request.spec, &request.add.backup_dir) {
+        // Nobody should move data away for a rebuild that this snapshot does not allow.
+        Err(ObserveError::Refused(_)) if open_files()?.is_none() => None,
+        found => found.map_err(etcd::observe_error)?,
+    };
     let Some(lost) = lost.filter(|lost| is_wanted(lost, args, source, session)) else {
         if hosts.is_empty() {
             return Ok(ControlFlow::Continue(declared));

@@ -118,12 +118,13 @@ fn incomplete(missing: &str) -> Refusal {
     Refusal::new(RefusalId::BackupIncomplete, what, fix)
 }
 
-/// Returns the refusal for a snapshot that was saved without the files for a rebuild.
+/// Returns the refusal for a snapshot that was saved without the files for a rebuild. It has the
+/// id with which releases that could not rebuild a cluster refused bare hosts.
 pub fn no_files() -> Refusal {
     let what = "the hosts are bare, and the snapshot was saved without their CAs and keys";
     let fix = "name a snapshot that was saved with a recipient; if there is none, see \
                docs/emergency/all-masters-lost.md";
-    Refusal::new(RefusalId::BackupIncomplete, what, fix)
+    Refusal::new(RefusalId::EtcdManifestMissing, what, fix)
 }
 
 /// Checks that the hosts of etcd and of the control plane can be reached, and are the right ones.

@@ -15,6 +15,7 @@ use etcdha_plan::{
 use etcdha_planner::credentials::ADMIN_CONF;
 use serde_json::{Value, json};
 
+use crate::hosts::etcd_setup::pod::{self, FoundEtcd};
 use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::identity;
 use crate::snapshot::files::ETCD_MANIFEST;
@@ -63,11 +64,12 @@ impl Lost {
     }
 }
 
-/// Returns `None` if the masters and etcd are still set up, or if that is not known.
+/// Returns `None` if the masters and etcd are still set up, or if that is not known. `backup_dir` is
+/// where earlier runs have set manifests aside.
 ///
 /// # Errors
 /// A host's files can't be read, or one that is not set up has data.
-pub fn find(spec: &Cluster) -> Result<Option<Lost>, ObserveError> {
+pub fn find(spec: &Cluster, backup_dir: &Path) -> Result<Option<Lost>, ObserveError> {
     if identity::ensure(spec, spec.all_but_workers()).is_err() {
         return Ok(None);
     }
@@ -100,7 +102,7 @@ pub fn find(spec: &Cluster) -> Result<Option<Lost>, ObserveError> {
     let may_be_set_up = (is_external && !keeps_masters)
         || Marker::read(spec)?.is_some_and(|marker| !marker.is_serving);
     for member in spec.etcd_members() {
-        if !may_be_set_up && read_setup(spec, member, &spec.node(member))?.is_some() {
+        if !may_be_set_up && is_member_set_up(spec, member, backup_dir)? {
             return Ok(None);
         }
     }
@@ -116,6 +118,18 @@ pub fn find(spec: &Cluster) -> Result<Option<Lost>, ObserveError> {
             has_master: false,
         })),
     }
+}
+
+/// An interrupted restore or recovery has set the manifests aside. After `kubeadm reset`, such a
+/// manifest is still there, but its certificates are not.
+fn is_member_set_up(
+    spec: &Cluster,
+    member: &MemberSpec,
+    backup_dir: &Path,
+) -> Result<bool, FileError> {
+    let node = spec.node(member);
+    Ok(read_setup(spec, member, &node)?.is_some()
+        || matches!(pod::find(&node, backup_dir)?, FoundEtcd::One(pod) if pod.missing.is_empty()))
 }
 
 fn is_any_master_set_up(spec: &Cluster) -> Result<bool, FileError> {
@@ -233,7 +247,35 @@ pub(super) fn write(
 
 #[cfg(test)]
 mod tests {
+    use etcdha_host::files;
+    use etcdha_model::ClusterSpec;
+
     use super::*;
+
+    #[test]
+    fn a_host_whose_manifest_is_set_aside_is_bare_only_without_its_certificates() {
+        let root = tempfile::tempdir().unwrap();
+        let file = format!(
+            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.16}}\n\
+             members: [{{name: m1, address: 203.0.113.1, root: {}}}]\n",
+            root.path().display()
+        );
+        let spec = Cluster::from(ClusterSpec::parse(&file).unwrap().spec);
+        let write = |directory: &str, name: &str, text: &str| {
+            let directory = root.path().join(directory);
+            files::ensure_dir(&directory, 0o755).unwrap();
+            files::write_atomic(directory.join(name), text.as_bytes(), 0o600).unwrap();
+        };
+        let is_lost = || find(&spec, Path::new("/backups")).unwrap().is_some();
+        let manifest = "apiVersion: v1\nkind: Pod\nmetadata: {name: etcd}\nspec:\n  containers:\n  \
+                        - {name: etcd, command: [etcd, --name=m1, --cert-file=/pki/etcd.crt], \
+                        volumeMounts: [{name: pki, mountPath: /pki}]}\n  \
+                        volumes: [{name: pki, hostPath: {path: /pki}}]\n";
+        write("backups/set-aside", "etcd.yaml", manifest);
+        assert!(is_lost());
+        write("pki", "etcd.crt", "");
+        assert!(!is_lost());
+    }
 
     #[test]
     fn a_marker_reads_back() {
