@@ -67,7 +67,9 @@ pub use steps::{
     InstallProgram, JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, PutFiles,
     RecordRemoval, SetConfigMapServer, SetServer, WaitApi, WaitFrontend,
 };
-pub use steps::{KeepDirectory, KubeadmWrite, ReleaseLeadership};
+pub use steps::{
+    KeepDirectory, KubeadmWrite, ReleaseLeadership, is_left_empty, is_missing_or_unwritten,
+};
 pub use target::Target;
 pub use transient::Transient;
 pub use verify_rollback::NotServing;

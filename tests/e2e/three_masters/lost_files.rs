@@ -59,6 +59,15 @@ fn a_single_master_gets_its_files_from_the_backup_and_loses_no_write() {
     doctor_advises(masters, "restore --files-only");
     restore(masters, &documented(0));
 
+    // An interrupted kubeadm leaves such files.
+    let emptied = ["admin.conf", "pki/front-proxy-client.crt"];
+    let emptied = emptied.map(|name| format!("/etc/kubernetes/{name}"));
+    for path in &emptied {
+        m1.write(path, "").unwrap();
+    }
+    restore(masters, &documented(0));
+    assert!(emptied.iter().all(|path| !read(m1, path).is_empty()));
+
     let manifest = read(m1, APISERVER);
     delete(masters, "m1", &format!("{ENCRYPTION} *"));
     wait::until("the pods to stop", READY, || {

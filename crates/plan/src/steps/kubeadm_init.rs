@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::kubeadm_reset::ETCD_MANIFEST;
 use super::static_pod::{APISERVER, explain};
 use super::tool::{self, KUBEADM_CONFIG, KUBEADM_TIMEOUT};
-use super::{KubeadmJoin, Operation};
+use super::{KubeadmJoin, Operation, kubeadm_files};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
@@ -28,6 +28,9 @@ pub struct KubeadmInit {
     pub part: InitPart,
     /// Preflight checks whose errors are only warnings.
     pub ignored_checks: Vec<String>,
+    /// kubeadm's `certificatesDir`.
+    #[serde(default)]
+    pub certificates_dir: PathBuf,
     /// The files that it needs.
     #[serde(skip)]
     pub files: Transient<InitFiles>,
@@ -153,15 +156,18 @@ impl Operation for KubeadmInit {
             args.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
             input.call(node, &args, progress)
         };
+        let write_with = |args: &[&str]| {
+            kubeadm_files::repeatable(node, &self.certificates_dir, || kubeadm(args))
+        };
         match self.part {
             InitPart::Preflight => {
                 kubeadm(&["phase", "preflight"]).map_err(|error| refusal(on, error))?;
             }
-            InitPart::Ca => kubeadm(&["phase", "certs", "ca"])?,
+            InitPart::Ca => write_with(&["phase", "certs", "ca"])?,
             InitPart::Cluster | InitPart::Restored => {
                 write(node, Self::UNFINISHED, "")?;
                 input.etcd.iter().try_for_each(|it| it.install(node))?;
-                let created = kubeadm(&["--skip-token-print", "--skip-certificate-key-print"]);
+                let created = write_with(&["--skip-token-print", "--skip-certificate-key-print"]);
                 created.map_err(|error| explain(context, [on], APISERVER, error))?;
                 files::remove(node.path(Self::UNFINISHED))?;
             }

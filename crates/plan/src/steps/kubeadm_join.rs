@@ -20,7 +20,7 @@ use super::Operation;
 use super::set_server::{KUBELET_CONF, KUBELET_TIMEOUT};
 use super::tool::{KUBEADM_CONFIG, KUBEADM_TIMEOUT};
 use super::wait_apiserver::INTERVAL;
-use super::{static_pod, tool};
+use super::{kubeadm_files, static_pod, tool};
 use crate::apiserver::ApiClient;
 use crate::context::Context;
 use crate::engine::{Progress, error_chain};
@@ -46,6 +46,9 @@ pub struct KubeadmJoin {
     pub config: String,
     /// Preflight checks whose errors are only warnings.
     pub ignored_checks: Vec<String>,
+    /// kubeadm's `certificatesDir`.
+    #[serde(default)]
+    pub certificates_dir: PathBuf,
     /// The files to put into [`KubeadmJoin::PATCHES`], by name. They may hold credentials.
     #[serde(skip)]
     pub patches: Transient<Vec<(String, String)>>,
@@ -167,7 +170,11 @@ impl KubeadmJoin {
         ];
         files.extend(patches.iter().map(|(path, text)| (&**path, &**text)));
         let call = || tool::run(node, &args, KUBEADM_TIMEOUT, Some(&token.text), progress);
-        tool::with_files(node, &files, call)
+        let call = || tool::with_files(node, &files, call);
+        match self.part {
+            JoinPart::ControlPlane => kubeadm_files::repeatable(node, &self.certificates_dir, call),
+            JoinPart::Node | JoinPart::Mark => call(),
+        }
     }
 
     /// Returns the paths and the contents of all patches.

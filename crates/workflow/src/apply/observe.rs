@@ -22,7 +22,7 @@ use etcdha_manifest::proxy_variables::bypass;
 use etcdha_model::{MemberSpec, RefusalId, Role, Topology};
 use etcdha_plan::{
     Action, ApiClient, ApplyAddon, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
-    SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
+    SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig, is_left_empty,
 };
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
@@ -290,14 +290,19 @@ pub(super) fn observe_node(
 ) -> Result<NodeFacts, ObserveError> {
     let mut kubeconfigs = Vec::new();
     for path in KUBECONFIGS {
-        let server = kubeconfig_server(node, path)?.transpose().map_err(|why| {
+        let server = kubeconfig_server(node, path)?;
+        if matches!(server, Some(Err(_))) && is_left_empty(node, path)? {
+            continue;
+        }
+        let server = server.transpose().map_err(|why| {
             let what = format!("{}: {path}: {why}", node.name);
             Refusal::new(RefusalId::KubeconfigUnreadable, what, "repair that file")
         })?;
         kubeconfigs.extend(server.map(|server| (path, server)));
     }
     let exists = |path: &str| stat::exists(node.path(path));
-    let [apiserver, controller_manager, scheduler] = KubeadmJoin::MANIFESTS.map(exists);
+    let is_written = |path| Ok::<_, FileError>(exists(path)? && !is_left_empty(node, path)?);
+    let [apiserver, controller_manager, scheduler] = KubeadmJoin::MANIFESTS.map(is_written);
     let drained = files::list(node.path(SetDrained::MARKS))?;
     let has_joined = kubeconfigs.iter().any(|(path, _)| *path == KUBELET_CONF);
     let kubelet = has_joined.then(|| kubelet::observe(node)).transpose()?;

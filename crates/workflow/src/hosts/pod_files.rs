@@ -11,6 +11,7 @@ use etcdha_host::stat::{self, FileKind};
 use etcdha_inventory::nodes::SharedFiles;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::PkiSpec;
+use etcdha_plan::is_missing_or_unwritten;
 
 /// Adds what a pod reads. `pki` is kubeadm's directory for certificates.
 pub(crate) fn add_pod(
@@ -113,7 +114,7 @@ pub(crate) fn lacking_files(
     let needed: BTreeSet<_> = pods.iter().flat_map(|pod| pod.needed_files(&pki)).collect();
     let mut lacking = BTreeSet::new();
     for path in needed {
-        if !stat::exists(node.path(&path))? {
+        if is_missing_or_unwritten(node, &path)? {
             lacking.insert(path);
         }
     }

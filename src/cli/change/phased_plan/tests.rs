@@ -32,6 +32,7 @@ fn join(node: &str, part: JoinPart) -> Step {
         server: api().url,
         config: String::new(),
         ignored_checks: Vec::new(),
+        certificates_dir: "/etc/kubernetes/pki".into(),
         patches: etcdha_plan::Transient::default(),
         more_patches: None,
     };

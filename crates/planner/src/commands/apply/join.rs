@@ -64,6 +64,7 @@ pub fn preflight(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<
                 node,
                 &[&EXTERNAL_ETCD_CHECKS[..], &PREPARED_CHECKS, &[&data_dir]].concat(),
             ),
+            certificates_dir: facts.kubeadm.config.certificates_dir().to_owned(),
             files: Transient::new(InitFiles {
                 config,
                 etcd: None,
@@ -256,6 +257,7 @@ fn kubeadm(
         api: facts.api.clone(),
         config,
         ignored_checks: if is_node { ignored_checks } else { Vec::new() },
+        certificates_dir: facts.kubeadm.config.certificates_dir().to_owned(),
         patches: Transient::new(patches),
         more_patches: more_patches.map(PathBuf::from),
     };

@@ -216,6 +216,7 @@ fn init(bare: &Bare, part: InitPart) -> Step {
     let init = KubeadmInit {
         part,
         ignored_checks: Vec::new(),
+        certificates_dir: bare.facts.kubeadm.config.certificates_dir().to_owned(),
         files: Transient::new(files),
     };
     Step::new(&bare.facts.source, Action::KubeadmInit(init))

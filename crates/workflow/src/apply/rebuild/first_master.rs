@@ -188,6 +188,7 @@ pub(super) fn start(
     let init = KubeadmInit {
         part: InitPart::Restored,
         ignored_checks: Vec::new(),
+        certificates_dir: facts.kubeadm.config.certificates_dir().to_owned(),
         files: Transient::new(InitFiles {
             config: config.text(),
             etcd: bare.first_member.clone(),

@@ -16,7 +16,7 @@ use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{
     Action, Context, CopyFromMaster, FileExpectation, InitFiles, KUBELET_CONF, KubeadmJoin,
     KubeadmWrite, Plan, PutFiles, RestartProgram, Starter, Step, Transient, WaitApi, WaitComponent,
-    WriteFile,
+    WriteFile, is_missing_or_unwritten,
 };
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::stage::of_steps;
@@ -181,7 +181,7 @@ fn lacking(repair: &Repair, master: &Master) -> Result<Lacking, ObserveError> {
     for kubeconfig in KUBECONFIGS {
         let path = Path::new(kubeconfig.1);
         let is_lost = found.shared.remove(path) || master.lost_files.contains(path);
-        if is_lost && !stat::exists(node.path(path))? {
+        if is_lost && is_missing_or_unwritten(&node, path)? {
             found.kubeconfigs.push(kubeconfig);
         }
     }
