@@ -224,6 +224,11 @@ fn after_kubeadm_reset_the_continuous_backup_brings_back_the_last_writes() {
     masters.run_expecting(0, &["apply", "--yes"]);
     let recent = words("create configmap recent");
     masters.kubectl("m1").run(&recent).unwrap();
+    // Unless the restore ends this Lease, no scheduler works for the rest of the test.
+    let lease = ["lease", "-n", "kube-system", "kube-scheduler"];
+    let held = r#"--patch={"spec": {"holderIdentity": "lost", "leaseDurationSeconds": 36000}}"#;
+    let hold = [&["patch"], &lease[..], &[held]].concat();
+    masters.kubectl("m1").run(&hold).unwrap();
     // A segment is closed after ten seconds.
     std::thread::sleep(Duration::from_secs(13));
 
@@ -249,8 +254,22 @@ fn after_kubeadm_reset_the_continuous_backup_brings_back_the_last_writes() {
     m1.check(&["umount", kubeadm.trim()]).unwrap();
     assert!(!m1.path("/etc/kubernetes/pki/ca.key").exists());
 
+    // This kubeadm ends between a key and its certificate, and in the middle of a kubeconfig.
+    let interrupted = "#!/bin/sh\n[ \"$2\" = --skip-token-print ] || exec /tmp/real/kubeadm \"$@\"\n\
+                       cd /etc/kubernetes; cp pki/sa.key pki/apiserver.key; : >admin.conf; exit 1\n";
+    m1.check(&["install", "-D", kubeadm.trim(), "/tmp/real/kubeadm"])
+        .unwrap();
+    m1.write("/tmp/kubeadm", interrupted).unwrap();
+    m1.check(&["chmod", "755", "/tmp/kubeadm"]).unwrap();
+    m1.check(&["mount", "--bind", "/tmp/kubeadm", kubeadm.trim()])
+        .unwrap();
+    refused(masters, 4, &command, "kubeadm on m1 exited with 1");
+    m1.check(&["umount", kubeadm.trim()]).unwrap();
+
     assert!(restore(masters, &command)["moment"]["revision"].is_i64());
     masters.kubectl("m1").get_json(&recent[1..]).unwrap();
+    let lease = masters.kubectl("m1").get_json(&lease).unwrap();
+    assert_ne!(lease["spec"]["holderIdentity"], "lost");
     m1.check(&words("systemctl is-active etcdha-follow"))
         .unwrap();
     is_back(masters, before, &["m1", "w1"]);
@@ -380,9 +399,9 @@ fn with_an_external_etcd_the_masters_and_the_members_come_back() {
 
 #[test]
 fn a_lost_etcd_moves_to_another_host_with_and_without_its_master() {
-    let masters = &bare(&["e1", "e2", "m1", "w1"]);
+    let masters = &bare(&["e1", "e2", "e3", "e4", "m1", "w1"]);
     declare(masters, &["e1", "m1", "w1"], "");
-    for name in ["e1", "e2"] {
+    for name in ["e1", "e2", "e3", "e4"] {
         masters.install_etcd(name);
         let add_user = ["useradd", "--system", "etcd"];
         masters.host(name).check(&add_user).unwrap();
@@ -404,6 +423,9 @@ fn a_lost_etcd_moves_to_another_host_with_and_without_its_master() {
         assert!(names(new) && !names(old), "{kubeadm}");
     };
     masters.host("e1").power_off().unwrap();
+    let plan = masters.run_expecting(0, &words(&format!("{command} --dry-run")));
+    assert!(plan.stdout.contains("kubeadm-config"), "{}", plan.stdout);
+    interrupt_every_step(masters, &command, Fault::Killed);
     restore_onto_e2();
     masters.run_expecting(0, &["status"]);
 
@@ -413,4 +435,29 @@ fn a_lost_etcd_moves_to_another_host_with_and_without_its_master() {
     masters.host("e2").check(&["sh", "-c", WIPE_ETCD]).unwrap();
     restore_onto_e2();
     is_back(masters, before, &["m1", "w1"]);
+
+    // A single master at its old address needs no endpoint.
+    let file = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
+    assert!(!file.contains("controlPlaneEndpoint"), "{file}");
+
+    // The single member grows to three.
+    let entries = file.split_once("members:\n").unwrap().1;
+    let indent = entries.split_once('-').unwrap().0;
+    for name in ["e4", "e3"] {
+        let address = masters.host(name).address();
+        let entry = format!("{indent}- {{name: {name}, address: {address}, ssh: {name}}}");
+        edit(
+            masters,
+            "etcdha.yaml",
+            "members:",
+            &format!("members:\n{entry}"),
+        );
+    }
+    masters.run_expecting(0, &["apply", "--yes"]);
+    masters.host("e2").power_off().unwrap();
+    wait::until("a write without the first member", READY, || {
+        let write = words("annotate --overwrite secret old grown=yes");
+        masters.kubectl("m1").run(&write)
+    })
+    .unwrap();
 }
