@@ -56,8 +56,9 @@ pub(crate) async fn observe(
     if let Some(nodes) = &expected.nodes_to_join {
         for host in &mut joining.hosts {
             host.is_kubelet_down &= !nodes.contains(&host.name);
-            // It is among the files that all masters share.
-            if host.ca_file == CaFileState::Missing {
+            // An earlier phase copies the files that all masters share. Other hosts have none.
+            let is_master = spec.control_planes().any(|it| it.name == host.name);
+            if is_master && host.ca_file == CaFileState::Missing {
                 host.ca_file = CaFileState::Trusted;
             }
         }
