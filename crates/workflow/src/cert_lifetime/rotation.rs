@@ -27,8 +27,8 @@ use zeroize::Zeroizing;
 use super::protection::{Protection, is_protected};
 use crate::certs::inventory::locate;
 use crate::certs::issuing::{load_authority, load_templates};
-use crate::certs::rotation_file::FILE;
-use crate::hosts::ca_location::{ca_files, is_reachable, rotation_files};
+use crate::certs::rotation_file::{FILE, rotation_place};
+use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::{Cluster, ObserveError, Refusal};
 
 pub(super) struct Rotation<'a> {
@@ -69,7 +69,7 @@ impl<'a> Rotation<'a> {
         for_peers: bool,
         passphrase: Option<&'a str>,
     ) -> Result<Self, ObserveError> {
-        let declared = rotation_files(spec);
+        let declared = rotation_place(spec)?;
         if !is_reachable(spec, &declared.key) {
             let what = format!(
                 "the new key can't be stored at {}, whose host has left or is down",
