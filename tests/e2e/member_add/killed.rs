@@ -138,6 +138,19 @@ async fn a_run_killed_as_any_step_ends_is_finished_by_the_next() {
     killed_at_every_step(Growth::of(cluster).await, false).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn undoing_the_takeover_of_a_learner_leaves_nothing_in_the_way() {
+    let growth = Growth::start(EtcdRelease::V3_5).await;
+    for step in ["wait until started", "take over learner"] {
+        let mut run = Run::start(&growth.cluster, &GROW);
+        run.wait_for(true, &[step]);
+        run.kill();
+    }
+    growth.cluster.run_expecting(0, &["undo", "--yes"]);
+    growth.cluster.run_expecting(0, &GROW);
+    growth.assert_finished(2).await;
+}
+
 /// How many runs have left an unfinished receipt.
 fn unfinished(cluster: &Cluster) -> usize {
     let receipts = list(&cluster.dir.join("state/receipts")).unwrap();

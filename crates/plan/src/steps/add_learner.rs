@@ -5,8 +5,8 @@ use std::fmt;
 use etcdha_clients::etcd::{ClusterAccess, Membership};
 use serde::{Deserialize, Serialize};
 
-use super::Operation;
 use super::member_list::{JoinTarget, learner_of};
+use super::{Operation, WriteFile};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
@@ -19,6 +19,11 @@ pub struct AddLearner {
     /// does not start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub listed: bool,
+    /// The next step, if an earlier run has left a manifest for the adopted learner. Undoing this
+    /// step undoes that one too, even if it has not begun, because the pod would be in the way of
+    /// the next attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<Box<WriteFile>>,
 }
 
 impl fmt::Display for AddLearner {
@@ -49,7 +54,15 @@ impl Operation for AddLearner {
     }
 
     async fn undo(&self, context: &Context, _on: &str, outcome: &Outcome) -> Result<(), StepError> {
-        remove(context.access()?, &self.member, outcome).await
+        remove(context.access()?, &self.member, outcome).await?;
+        let on = self.member.name.as_str();
+        if let Some(manifest) = &self.manifest
+            && let Err(error) = manifest.undo(context, on, &Outcome::Plain).await
+        {
+            // The learner is removed even if its host is gone.
+            tracing::warn!("the manifest of the removed learner {on} may be left: {error}");
+        }
+        Ok(())
     }
 }
 

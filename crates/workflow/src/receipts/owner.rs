@@ -169,6 +169,7 @@ mod tests {
                 client_url: format!("https://{address}:2379").parse().unwrap(),
             },
             listed: false,
+            manifest: None,
         })
     }
 

@@ -225,14 +225,18 @@ impl<'a> Builder<'a> {
             .leader()
             .map(|leader| leader.info.display_name());
         let via = via.unwrap_or_else(|| "cluster".into());
+        let listed = self.membership_of(target) == Membership::Learner;
+        let manifest = (!is_service).then(|| self.manifest(target, spec, &member));
+        let manifest = manifest.transpose()?;
+        let has_pod = listed && target.manifest.is_some();
         let add_learner = Action::AddLearner(AddLearner {
             member: member.clone(),
-            listed: self.membership_of(target) == Membership::Learner,
+            listed,
+            manifest: manifest.clone().filter(|_| has_pod).map(Box::new),
         });
         self.push(via, add_learner);
-        if !is_service {
-            let manifest = self.manifest(target, spec, &member)?;
-            self.push(on, manifest);
+        if let Some(manifest) = manifest {
+            self.push(on, Action::WriteFile(manifest));
         }
         if let Some(start) = self.start_inherited(target, &member) {
             self.push(on, start);
@@ -271,7 +275,7 @@ impl<'a> Builder<'a> {
         target: &JoiningHost,
         spec: &MemberSpec,
         member: &JoinTarget,
-    ) -> Result<Action, Refusal> {
+    ) -> Result<WriteFile, Refusal> {
         let state = manifest::ClusterState::Existing;
         let mut config = pod_config(&self.request.spec, spec, self.members.clone(), state);
         self.trust_peer_ca(&mut config.etcd);
@@ -293,14 +297,14 @@ impl<'a> Builder<'a> {
             None => FileExpectation::Absent,
             Some(text) => FileExpectation::of_text(text),
         };
-        Ok(Action::WriteFile(WriteFile {
+        Ok(WriteFile {
             what: format!("etcd.yaml (existing, {} members)", self.members.len()),
             path: etcd_manifest(),
             mode: MANIFEST_MODE,
             contents,
             expect,
             starts: Some(member.clone()),
-        }))
+        })
     }
 
     /// Whether the member with this peer URL has started and is healthy.

@@ -109,6 +109,7 @@ pub fn growth(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<Ste
         let add = AddLearner {
             member: member.clone(),
             listed: false,
+            manifest: None,
         };
         let promote = Promote {
             member,

@@ -29,6 +29,7 @@ fn add_learner() -> Action {
     Action::AddLearner(AddLearner {
         member: member(),
         listed: false,
+        manifest: None,
     })
 }
 
