@@ -55,12 +55,10 @@ impl Operation for AddLearner {
 
     async fn undo(&self, context: &Context, _on: &str, outcome: &Outcome) -> Result<(), StepError> {
         remove(context.access()?, &self.member, outcome).await?;
-        let on = self.member.name.as_str();
-        if let Some(manifest) = &self.manifest
-            && let Err(error) = manifest.undo(context, on, &Outcome::Plain).await
-        {
-            // The learner is removed even if its host is gone.
-            tracing::warn!("the manifest of the removed learner {on} may be left: {error}");
+        // The learner goes first, because its host may be gone.
+        if let Some(manifest) = &self.manifest {
+            let on = self.member.name.as_str();
+            manifest.undo(context, on, &Outcome::Plain).await?;
         }
         Ok(())
     }
