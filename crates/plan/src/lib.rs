@@ -68,7 +68,8 @@ pub use steps::{
     RecordRemoval, SetConfigMapServer, SetServer, WaitApi, WaitFrontend,
 };
 pub use steps::{
-    KeepDirectory, KubeadmWrite, ReleaseLeadership, is_left_empty, is_missing_or_unwritten,
+    KUBEADM_LEAVES, KeepDirectory, KubeadmWrite, ReleaseLeadership, is_left_empty,
+    is_missing_or_unwritten,
 };
 pub use target::Target;
 pub use transient::Transient;

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_testbed::kubernetes::{Kubernetes, SHARED_MACHINE};
-use etcdha_testbed::{BedConfig, Output, capture, wait};
+use etcdha_testbed::{BedConfig, Host, Output, capture, wait};
 use serde_json::Value;
 
 use super::apply::{Fault, interrupt_every_step, read};
@@ -86,6 +86,23 @@ pub(super) fn edit(masters: &Masters, file: &str, from: &str, to: &str) {
         .operator()
         .write(file, &text.replacen(from, to, 1))
         .unwrap();
+}
+
+/// While `body` runs, each call of kubeadm on the host first runs these shell commands.
+pub(super) fn with_kubeadm(host: &Host, commands: &str, body: impl FnOnce()) {
+    let found = host.check(&["sh", "-c", "command -v kubeadm"]).unwrap();
+    let kubeadm = found.stdout.trim();
+    let script = format!("#!/bin/sh\n{commands}\nexec /tmp/real/kubeadm \"$@\"\n");
+    host.write("/tmp/kubeadm", &script).unwrap();
+    for command in [
+        &["install", "-D", kubeadm, "/tmp/real/kubeadm"][..],
+        &["chmod", "755", "/tmp/kubeadm"],
+        &["mount", "--bind", "/tmp/kubeadm", kubeadm],
+    ] {
+        host.check(command).unwrap();
+    }
+    body();
+    host.check(&["umount", kubeadm]).unwrap();
 }
 
 fn refused(masters: &Masters, command: &[&str], id: &str) {
@@ -388,6 +405,34 @@ fn hosts_without_kubernetes_get_it_from_packages() {
         .run_expecting(0, &["apply", "--packages", file])
         .stdout;
     assert!(again.contains("Nothing to do"), "{again}");
+}
+
+#[test]
+fn a_kubeadm_that_has_ended_before_a_certificate_is_continued() {
+    const NODES: [&str; 3] = ["m1", "m2", "m3"];
+    let masters = &bare(&NODES);
+    for (name, phase, file) in [
+        ("m1", "phase certs ca", "ca"),
+        ("m2", "phase control-plane-prepare", "apiserver"),
+    ] {
+        let (host, file) = (masters.host(name), format!("/etc/kubernetes/pki/{file}"));
+        let interrupted = format!(
+            "case \"$*\" in *'{phase}'*) /tmp/real/kubeadm \"$@\"; rm {file}.crt; \
+             rm -f /etc/kubernetes/manifests/kube-*; exit 1;; esac"
+        );
+        with_kubeadm(host, &interrupted, || {
+            let failed = masters.run_expecting(4, &["apply", "--yes"]).stderr;
+            let expected = format!("kubeadm on {name} exited with 1");
+            assert!(failed.contains(&expected), "{failed}");
+        });
+        assert!(host.path(&format!("{file}.key")).exists());
+    }
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &NODES);
+    for (name, file) in [("m1", "ca"), ("m2", "apiserver")] {
+        let kept = format!("/etc/kubernetes/pki/{file}.key.unused-1");
+        assert!(masters.host(name).path(&kept).exists(), "{name}");
+    }
 }
 
 #[test]

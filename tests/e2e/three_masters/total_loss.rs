@@ -11,7 +11,7 @@ use super::apply::{
     ENCRYPTION, Fault, container_of, interrupt_every_step, read, reinstall, run_pod,
     with_encryption,
 };
-use super::bare::{bare, declare, edit};
+use super::bare::{bare, declare, edit, with_kubeadm};
 use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
@@ -229,6 +229,7 @@ fn after_kubeadm_reset_the_continuous_backup_brings_back_the_last_writes() {
     let held = r#"--patch={"spec": {"holderIdentity": "lost", "leaseDurationSeconds": 36000}}"#;
     let hold = [&["patch"], &lease[..], &[held]].concat();
     masters.kubectl("m1").run(&hold).unwrap();
+    masters.run_expecting(0, &words("snapshot save plain/"));
     // A segment is closed after ten seconds.
     std::thread::sleep(Duration::from_secs(13));
 
@@ -241,30 +242,18 @@ fn after_kubeadm_reset_the_continuous_backup_brings_back_the_last_writes() {
     m1.write("/var/lib/etcd/left", "").unwrap();
     refused(masters, 3, &command, "/var/lib/etcd on m1 is not empty");
     m1.check(&["rm", "/var/lib/etcd/left"]).unwrap();
-    let other_release = "#!/bin/sh\necho v1.29.0\n";
-    let kubeadm = m1
-        .check(&["sh", "-c", "command -v kubeadm"])
-        .unwrap()
-        .stdout;
-    m1.write("/tmp/kubeadm", other_release).unwrap();
-    m1.check(&["chmod", "755", "/tmp/kubeadm"]).unwrap();
-    m1.check(&["mount", "--bind", "/tmp/kubeadm", kubeadm.trim()])
-        .unwrap();
-    refused(masters, 3, &command, "[release-differs]");
-    m1.check(&["umount", kubeadm.trim()]).unwrap();
+    refused(masters, 3, "restore plain/", "[etcd-manifest-missing]");
+    with_kubeadm(m1, "echo v1.29.0; exit", || {
+        refused(masters, 3, &command, "[release-differs]");
+    });
     assert!(!m1.path("/etc/kubernetes/pki/ca.key").exists());
 
     // This kubeadm ends between a key and its certificate, and in the middle of a kubeconfig.
-    let interrupted = "#!/bin/sh\n[ \"$2\" = --skip-token-print ] || exec /tmp/real/kubeadm \"$@\"\n\
-                       cd /etc/kubernetes; cp pki/sa.key pki/apiserver.key; : >admin.conf; exit 1\n";
-    m1.check(&["install", "-D", kubeadm.trim(), "/tmp/real/kubeadm"])
-        .unwrap();
-    m1.write("/tmp/kubeadm", interrupted).unwrap();
-    m1.check(&["chmod", "755", "/tmp/kubeadm"]).unwrap();
-    m1.check(&["mount", "--bind", "/tmp/kubeadm", kubeadm.trim()])
-        .unwrap();
-    refused(masters, 4, &command, "kubeadm on m1 exited with 1");
-    m1.check(&["umount", kubeadm.trim()]).unwrap();
+    let interrupted = "if [ \"$2\" = --skip-token-print ]; then cd /etc/kubernetes; \
+                       cp pki/sa.key pki/apiserver.key; : >admin.conf; exit 1; fi";
+    with_kubeadm(m1, interrupted, || {
+        refused(masters, 4, &command, "kubeadm on m1 exited with 1");
+    });
 
     assert!(restore(masters, &command)["moment"]["revision"].is_i64());
     masters.kubectl("m1").get_json(&recent[1..]).unwrap();

@@ -401,6 +401,13 @@ pub(super) fn sync_file_systems(directories: &[&Path]) -> Result<(), FileError> 
     Ok(())
 }
 
+/// Makes the contents of a file durable that another program has written.
+pub fn sync_file(path: impl Into<HostPath>) -> Result<(), FileError> {
+    path.into().dispatch(Request::SyncFile, |path| {
+        open_regular(path)?.sync_all().map_err(failed("sync", path))
+    })
+}
+
 /// Makes a directory's entries durable.
 pub fn sync_dir(directory: impl Into<HostPath>) -> Result<(), FileError> {
     directory.into().dispatch(Request::SyncDir, |directory| {

@@ -108,6 +108,8 @@ pub(crate) enum Request {
     RenameNew(PathBuf, PathBuf),
     /// `files::sync_dir`.
     SyncDir(PathBuf),
+    /// [`files::sync_file`].
+    SyncFile(PathBuf),
     /// [`pairs::commit`].
     CommitPairs(Vec<PairHeader>, u32),
     /// [`pairs::recover`].
@@ -247,6 +249,7 @@ impl Request {
             Self::RemoveEmptyDir(path) => encode(&files::remove_empty_dir(&path)?),
             Self::Rename(from, to) => encode(&files::rename(&from, &to)?),
             Self::RenameNew(from, to) => encode(&staged_dir::rename_new(&from, &to)?),
+            Self::SyncFile(path) => encode(&files::sync_file(&path)?),
             Self::SyncDir(path) => encode(&files::sync_dir(&path)?),
             Self::Recipient => encode(&store.identity().to_public().to_string()),
             Self::WriteEncrypted(path, mode) => {

@@ -1,10 +1,12 @@
-//! Removes the files that an interrupted kubeadm has written in part.
+//! Clears away the files that an interrupted kubeadm has written in part.
 //!
 //! kubeadm writes a key before its certificate, and writes no file atomically. It then stops at such
 //! a pair, or at an empty kubeconfig, in every later call.
 //!
-//! Invariant: a file is removed only if it did not exist before a call that has not succeeded.
+//! Invariants: a file is touched only if it did not exist before a call that has not succeeded. Only
+//! empty files are deleted; half of a pair is renamed.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
@@ -20,10 +22,11 @@ const RECORD: &str = "/etc/kubernetes/pki/.etcdha-unwritten";
 
 const CAS: [&str; 2] = ["ca", "front-proxy-ca"];
 
-const LEAVES: [&str; 3] = [
-    "apiserver",
-    "apiserver-kubelet-client",
-    "front-proxy-client",
+/// The certificates that kubeadm issues for each master, each with the name of its CA.
+pub const KUBEADM_LEAVES: [(&str, &str); 3] = [
+    ("apiserver", "ca"),
+    ("apiserver-kubelet-client", "ca"),
+    ("front-proxy-client", "front-proxy-ca"),
 ];
 
 const KUBECONFIGS: [&str; 5] = [
@@ -34,17 +37,33 @@ const KUBECONFIGS: [&str; 5] = [
     "scheduler",
 ];
 
-/// Returns the files that kubeadm writes, in groups that are of use only as a whole.
-fn groups(certificates_dir: &Path) -> Vec<Vec<PathBuf>> {
-    let pair = |name: &str, public: &str| {
-        Vec::from(["key", public].map(|ending| certificates_dir.join(format!("{name}.{ending}"))))
+/// Files that kubeadm writes, and that are of use only together.
+struct Group {
+    paths: Vec<PathBuf>,
+    /// True for a key that the whole cluster trusts, so that a new one would not do instead.
+    is_shared: bool,
+}
+
+fn groups(certificates_dir: &Path) -> Vec<Group> {
+    let pair = |name: &str, public: &str, is_shared| {
+        let paths = ["key", public].map(|ending| certificates_dir.join(format!("{name}.{ending}")));
+        let paths = paths.into();
+        Group { paths, is_shared }
     };
-    let certificates = CAS.into_iter().chain(LEAVES);
-    let mut groups: Vec<_> = certificates.map(|name| pair(name, "crt")).collect();
-    groups.push(pair("sa", "pub"));
-    groups.extend(KUBECONFIGS.map(|name| vec![format!("/etc/kubernetes/{name}.conf").into()]));
-    groups.extend(KubeadmJoin::MANIFESTS.map(|path| vec![path.into()]));
+    let single = |path: &str| Group {
+        paths: vec![path.into()],
+        is_shared: false,
+    };
+    let mut groups = vec![pair("sa", "pub", true)];
+    groups.extend(CAS.map(|name| pair(name, "crt", true)));
+    groups.extend(KUBEADM_LEAVES.map(|(name, _)| pair(name, "crt", false)));
+    groups.extend(KUBECONFIGS.map(|name| single(&format!("/etc/kubernetes/{name}.conf"))));
+    groups.extend(KubeadmJoin::MANIFESTS.map(single));
     groups
+}
+
+fn size_of(node: &Node, path: impl AsRef<Path>) -> Result<Option<u64>, FileError> {
+    Ok(stat::at(node.path(path.as_ref()))?.map(|found| found.size))
 }
 
 /// Returns true if a file does not exist, or if kubeadm can write it again and it is empty.
@@ -54,11 +73,11 @@ fn groups(certificates_dir: &Path) -> Vec<Vec<PathBuf>> {
 pub fn is_missing_or_unwritten(node: &Node, path: &Path) -> Result<bool, FileError> {
     let is_among = |names: &[&str]| names.iter().any(|it| path.file_stem() == Some(it.as_ref()));
     let is_replaceable = match path.extension().and_then(|ending| ending.to_str()) {
-        Some("crt" | "key") => is_among(&LEAVES),
+        Some("crt" | "key") => is_among(&KUBEADM_LEAVES.map(|(name, _)| name)),
         Some("conf") => is_among(&KUBECONFIGS),
         _ => false,
     };
-    Ok(stat::at(node.path(path))?.is_none_or(|found| is_replaceable && found.size == 0))
+    Ok(size_of(node, path)?.is_none_or(|size| is_replaceable && size == 0))
 }
 
 /// Returns true if an interrupted call of kubeadm has left this file empty. The repeated call writes
@@ -67,8 +86,7 @@ pub fn is_missing_or_unwritten(node: &Node, path: &Path) -> Result<bool, FileErr
 /// # Errors
 /// The file can't be examined.
 pub fn is_left_empty(node: &Node, path: &str) -> Result<bool, FileError> {
-    let is_empty = stat::at(node.path(path))?.is_some_and(|found| found.size == 0);
-    Ok(is_empty && recorded(node)?.lines().any(|line| line == path))
+    Ok(size_of(node, path)? == Some(0) && recorded(node)?.lines().any(|line| line == path))
 }
 
 fn recorded(node: &Node) -> Result<String, FileError> {
@@ -85,46 +103,112 @@ pub(super) fn repeatable(
     call: impl FnOnce() -> Result<(), StepError>,
 ) -> Result<(), StepError> {
     let record = node.path(RECORD);
-    let earlier = recorded(node)?;
-    let was_missing = |path: &PathBuf| earlier.lines().any(|line| Path::new(line) == path);
-    let mut missing = String::new();
-    for group in groups(certificates_dir) {
-        let sizes = group
-            .iter()
-            .map(|path| Ok(stat::at(node.path(path))?.map(|found| found.size)));
-        let sizes = sizes.collect::<Result<Vec<_>, FileError>>()?;
-        if !group.iter().all(was_missing) && sizes.iter().any(Option::is_some) {
-            continue;
-        }
-        // A certificate without its key is not kubeadm's work.
-        let is_partial = sizes.last() == Some(&None) || sizes.contains(&Some(0));
-        for (path, size) in group.iter().zip(sizes) {
-            if is_partial && size.is_some() {
-                files::remove(node.path(path))?;
-            }
-            missing += &format!("{}\n", path.display());
-        }
-    }
+    let unwritten = clear_partial_groups(node, certificates_dir)?;
+    let lines = unwritten.iter().map(|it| format!("{}\n", it.display()));
     if let Some(directory) = record.parent() {
         files::ensure_dir(directory, 0o755)?;
     }
-    files::write_atomic(&record, missing.as_bytes(), 0o600)?;
+    files::write_atomic(&record, lines.collect::<String>().as_bytes(), 0o600)?;
     call()?;
+    // kubeadm syncs nothing. Without the record, nobody would repair what a power cut leaves.
+    let mut directories = BTreeSet::new();
+    for path in &unwritten {
+        if stat::exists(node.path(path))? {
+            files::sync_file(node.path(path))?;
+            directories.extend(path.parent());
+        }
+    }
+    for directory in directories {
+        files::sync_dir(node.path(directory))?;
+    }
     files::remove(&record)?;
     Ok(())
+}
+
+/// Returns the files that were missing before the first of the calls that have not succeeded.
+fn clear_partial_groups(node: &Node, certificates_dir: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let earlier = recorded(node)?;
+    let was_missing = |path: &PathBuf| earlier.lines().any(|line| Path::new(line) == path);
+    // kubeadm writes the manifests last, so the keys may have been in use since then.
+    let mut may_have_run = false;
+    for manifest in KubeadmJoin::MANIFESTS {
+        may_have_run |= size_of(node, manifest)?.is_some_and(|size| size > 0);
+    }
+    let mut unwritten = Vec::new();
+    for Group { paths, is_shared } in groups(certificates_dir) {
+        let sizes = paths.iter().map(|path| size_of(node, path));
+        let sizes = sizes.collect::<Result<Vec<_>, _>>()?;
+        let has_content = sizes.iter().flatten().any(|size| *size > 0);
+        let may_be_trusted = is_shared && may_have_run && has_content;
+        let is_kubeadms = paths.iter().all(was_missing) && !may_be_trusted;
+        if !is_kubeadms && sizes.iter().any(Option::is_some) {
+            continue;
+        }
+        // A certificate without its key is not kubeadm's work.
+        if sizes.last() == Some(&None) || sizes.contains(&Some(0)) {
+            for (path, size) in paths.iter().zip(sizes) {
+                match size {
+                    Some(0) => files::remove(node.path(path))?,
+                    Some(_) => set_aside(node, path)?,
+                    None => {}
+                }
+            }
+        }
+        unwritten.extend(paths);
+    }
+    Ok(unwritten)
+}
+
+/// Renames a file to `NAME.unused-N`, with the first number that is free.
+fn set_aside(node: &Node, path: &Path) -> Result<(), FileError> {
+    let aside = |number: u32| node.path(format!("{}.unused-{number}", path.display()));
+    let mut number = 1;
+    while stat::exists(aside(number))? {
+        number += 1;
+    }
+    files::rename(node.path(path), aside(number))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_what_an_interrupted_call_has_left_in_part_is_removed() {
-        let root = tempfile::tempdir().unwrap();
-        let node = Node {
+    fn node_at(root: &Path) -> Node {
+        Node {
             name: "m1".parse().unwrap(),
-            host: etcdha_host::Host::at(root.path()),
+            host: etcdha_host::Host::at(root),
+        }
+    }
+
+    #[test]
+    fn a_shared_key_stays_once_a_control_plane_may_have_used_it() {
+        let root = tempfile::tempdir().unwrap();
+        let node = node_at(root.path());
+        let keys = Path::new("/etc/kubernetes/pki");
+        let write = |path: PathBuf| {
+            let path = node.path(path);
+            files::ensure_dir(path.parent().unwrap(), 0o700).unwrap();
+            files::write_atomic(path, b"text", 0o600).unwrap();
         };
+        let killed_at_its_end = || {
+            for name in ["ca.key", "ca.crt", "sa.key", "sa.pub"] {
+                write(keys.join(name));
+            }
+            write(KubeadmJoin::MANIFESTS[0].into());
+            Err(StepError::Missing("killed".into()))
+        };
+        repeatable(&node, keys, killed_at_its_end).unwrap_err();
+        for name in ["ca.crt", "sa.pub"] {
+            files::remove(node.path(keys.join(name))).unwrap();
+        }
+        repeatable(&node, keys, || Ok(())).unwrap();
+        assert_eq!(files::list(node.path(keys)).unwrap(), ["ca.key", "sa.key"]);
+    }
+
+    #[test]
+    fn only_what_an_interrupted_call_has_left_in_part_is_cleared_away() {
+        let root = tempfile::tempdir().unwrap();
+        let node = node_at(root.path());
         let (keys, admin) = (Path::new("/keys"), node.path("/etc/kubernetes/admin.conf"));
         files::ensure_dir(node.path(keys), 0o700).unwrap();
         let write = |name: &str, text: &str| {
@@ -152,7 +236,8 @@ mod tests {
         };
         repeatable(&node, keys, second_call).unwrap_err();
         repeatable(&node, keys, || Ok(())).unwrap();
-        let kept = "apiserver.crt apiserver.key ca.crt front-proxy-client.key";
+        let kept = "apiserver-kubelet-client.key.unused-1 apiserver.crt apiserver.key ca.crt \
+                    front-proxy-client.key sa.key.unused-1 sa.key.unused-2";
         assert_eq!(listed(), kept);
         assert!(!stat::exists(&admin).unwrap());
 

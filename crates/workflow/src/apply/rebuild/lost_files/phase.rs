@@ -14,9 +14,9 @@ use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{NodeName, Refusal, RefusalId, counted, file_text};
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{
-    Action, Context, CopyFromMaster, FileExpectation, InitFiles, KUBELET_CONF, KubeadmJoin,
-    KubeadmWrite, Plan, PutFiles, RestartProgram, Starter, Step, Transient, WaitApi, WaitComponent,
-    WriteFile, is_missing_or_unwritten,
+    Action, Context, CopyFromMaster, FileExpectation, InitFiles, KUBEADM_LEAVES, KUBELET_CONF,
+    KubeadmJoin, KubeadmWrite, Plan, PutFiles, RestartProgram, Starter, Step, Transient, WaitApi,
+    WaitComponent, WriteFile, is_missing_or_unwritten,
 };
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::stage::of_steps;
@@ -37,13 +37,6 @@ use crate::hosts::kubelet;
 use crate::hosts::pod_files::{certificates_dir, lacking_files};
 use crate::run::phases::{self, PlannedPhase};
 use crate::snapshot::files::ETCD_MANIFEST;
-
-/// The certificates that kubeadm issues for each master, each with the name of its CA.
-const LEAVES: [(&str, &str); 3] = [
-    ("apiserver", "ca"),
-    ("apiserver-kubelet-client", "ca"),
-    ("front-proxy-client", "front-proxy-ca"),
-];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -158,7 +151,7 @@ struct Lacking {
     pki: PathBuf,
     shared: BTreeSet<PathBuf>,
     of_etcd: BTreeSet<PathBuf>,
-    /// Entries of [`LEAVES`].
+    /// Entries of [`KUBEADM_LEAVES`].
     leaves: Vec<(&'static str, &'static str)>,
     /// Entries of [`KUBECONFIGS`].
     kubeconfigs: Vec<(&'static str, &'static str)>,
@@ -172,7 +165,7 @@ fn lacking(repair: &Repair, master: &Master) -> Result<Lacking, ObserveError> {
         shared: lacking_files(&node, &pods)?,
         ..Lacking::default()
     };
-    for leaf in LEAVES {
+    for leaf in KUBEADM_LEAVES {
         let pair = ["crt", "key"].map(|it| found.pki.join(leaf.0).with_extension(it));
         if pair.map(|path| found.shared.remove(&path)).contains(&true) {
             found.leaves.push(leaf);
