@@ -126,6 +126,23 @@ pub fn is_file(path: impl Into<HostPath>) -> Result<bool, FileError> {
     Ok(kind(&path.into())? == Some(FileKind::File))
 }
 
+/// True for a regular file without any content.
+///
+/// # Errors
+/// As [`exists`].
+pub fn is_empty_file(path: impl Into<HostPath>) -> Result<bool, FileError> {
+    Ok(at(path)?.is_some_and(|found| found.kind == FileKind::File && found.size == 0))
+}
+
+/// True for a regular file that is not empty.
+///
+/// # Errors
+/// As [`exists`].
+pub fn has_content(path: impl Into<HostPath>) -> Result<bool, FileError> {
+    let path = path.into();
+    Ok(is_file(&path)? && !is_empty_file(&path)?)
+}
+
 fn kind(path: &HostPath) -> Result<Option<FileKind>, FileError> {
     match at(path) {
         // Nothing exists below a regular file.

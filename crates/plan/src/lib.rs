@@ -68,8 +68,7 @@ pub use steps::{
     RecordRemoval, SetConfigMapServer, SetServer, WaitApi, WaitFrontend,
 };
 pub use steps::{
-    KUBEADM_LEAVES, KeepDirectory, KubeadmWrite, ReleaseLeadership, is_left_empty,
-    is_missing_or_unwritten,
+    KUBEADM_LEAVES, KeepDirectory, KubeadmWrite, ReleaseLeadership, is_left_empty, is_lost,
 };
 pub use target::Target;
 pub use transient::Transient;

@@ -68,7 +68,27 @@ fn a_single_master_gets_its_files_from_the_backup_and_loses_no_write() {
     restore(masters, &documented(0));
     assert!(emptied.iter().all(|path| !read(m1, path).is_empty()));
 
+    // A full disk can empty any file.
     let manifest = read(m1, APISERVER);
+    let shared = "pki/ca.key pki/sa.pub pki/etcd/ca.crt pki/etcd/ca.key manifests/etcd.yaml \
+                  manifests/kube-scheduler.yaml";
+    let shared = words(shared)
+        .into_iter()
+        .map(|name| format!("/etc/kubernetes/{name}"));
+    let shared: Vec<_> = shared.chain([ENCRYPTION.to_owned()]).collect();
+    let contents = || Vec::from_iter(shared.iter().map(|path| read(m1, path)));
+    let sound = contents();
+    for path in shared
+        .iter()
+        .map(String::as_str)
+        .chain(["/etc/kubernetes/pki/etcd/peer.key"])
+    {
+        m1.write(path, "").unwrap();
+    }
+    doctor_advises(masters, "restore BACKUP --identity FILE --files-only");
+    restore(masters, &plain);
+    assert!(contents() == sound, "the files are not as they were");
+
     delete(masters, "m1", &format!("{ENCRYPTION} *"));
     wait::until("the pods to stop", READY, || {
         m1.check(&["sh", "-c", "! pgrep -x etcd"])
@@ -104,6 +124,11 @@ fn masters_get_their_files_from_each_other_also_after_a_kill() {
         "m2",
         "manifests/etcd.yaml manifests/kube-apiserver.yaml",
     );
+    // m1 must not get these from m2.
+    for name in ["sa.key", "etcd/ca.crt"] {
+        let path = format!("/etc/kubernetes/pki/{name}");
+        masters.host("m2").write(&path, "").unwrap();
+    }
     doctor_advises(masters, "restore --files-only");
     let plain = documented(1).replace(" --files-only", "");
     let arguments = [words(&plain), vec!["--yes", "--output=wide"]].concat();

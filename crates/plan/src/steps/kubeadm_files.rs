@@ -66,18 +66,20 @@ fn size_of(node: &Node, path: impl AsRef<Path>) -> Result<Option<u64>, FileError
     Ok(stat::at(node.path(path.as_ref()))?.map(|found| found.size))
 }
 
-/// Returns true if a file does not exist, or if kubeadm can write it again and it is empty.
+/// Returns true if a file does not exist, or if it is empty although its name shows that it must
+/// not be. A full disk or a power cut leaves such files. Others, such as a list of tokens, may be
+/// empty on purpose.
 ///
 /// # Errors
 /// The file can't be examined.
-pub fn is_missing_or_unwritten(node: &Node, path: &Path) -> Result<bool, FileError> {
-    let is_among = |names: &[&str]| names.iter().any(|it| path.file_stem() == Some(it.as_ref()));
-    let is_replaceable = match path.extension().and_then(|ending| ending.to_str()) {
-        Some("crt" | "key") => is_among(&KUBEADM_LEAVES.map(|(name, _)| name)),
-        Some("conf") => is_among(&KUBECONFIGS),
+pub fn is_lost(node: &Node, path: &Path) -> Result<bool, FileError> {
+    let is_named = |name: &&str| path.file_stem() == Some(name.as_ref());
+    let needs_content = match path.extension().and_then(|ending| ending.to_str()) {
+        Some("crl" | "crt" | "key" | "pem" | "pub") => true,
+        Some("conf") => KUBECONFIGS.iter().any(is_named),
         _ => false,
     };
-    Ok(size_of(node, path)?.is_none_or(|size| is_replaceable && size == 0))
+    Ok(size_of(node, path)?.is_none_or(|size| needs_content && size == 0))
 }
 
 /// Returns true if an interrupted call of kubeadm has left this file empty. The repeated call writes
@@ -249,8 +251,9 @@ mod tests {
         assert!(!is_left_empty(&node, "/keys/apiserver.crt").unwrap());
 
         write("ca.crt", "");
-        let is_missing = |name| is_missing_or_unwritten(&node, &keys.join(name)).unwrap();
-        assert!(is_missing("apiserver.crt") && is_missing("ca.key"));
-        assert!(!is_missing("apiserver.key") && !is_missing("ca.crt"));
+        write("cloud.conf", "");
+        let is_missing = |name| is_lost(&node, &keys.join(name)).unwrap();
+        assert!(is_missing("apiserver.crt") && is_missing("ca.key") && is_missing("ca.crt"));
+        assert!(!is_missing("apiserver.key") && !is_missing("cloud.conf"));
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use etcdha_host::{files, stat};
 use serde::{Deserialize, Serialize};
 
-use super::{InitFiles, Operation, is_missing_or_unwritten, static_pod};
+use super::{InitFiles, Operation, is_lost, static_pod};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
@@ -54,7 +54,7 @@ impl Operation for KubeadmWrite {
         let input = self.files.get().ok_or_else(missing)?;
         let mut is_complete = true;
         for path in self.written() {
-            is_complete &= !is_missing_or_unwritten(node, path)?;
+            is_complete &= !is_lost(node, path)?;
         }
         if is_complete {
             return Ok(Outcome::Unchanged);

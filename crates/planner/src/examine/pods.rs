@@ -160,7 +160,11 @@ fn cause(master: &MasterPods, pod: &PodFacts) -> Option<Finding> {
 }
 
 fn missing_manifest(master: &MasterPods, component: Component) -> Finding {
-    let message = format!("{}: {} does not exist", master.name, component.manifest());
+    let message = format!(
+        "{}: {} does not exist or is empty",
+        master.name,
+        component.manifest()
+    );
     Finding::new(FindingId::ManifestMissing, message)
 }
 

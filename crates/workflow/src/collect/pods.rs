@@ -13,7 +13,7 @@ use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::pod::StaticPod;
-use etcdha_plan::{KUBELET_CONF, logged_by_pod};
+use etcdha_plan::{KUBELET_CONF, is_lost, logged_by_pod};
 
 use crate::hosts::kubelet::KUBELET_CERTIFICATE;
 use crate::hosts::pod_files::lacking_files;
@@ -51,7 +51,7 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
         let manifests = master.pods.iter().map(|it| (it.component, &it.manifest));
         let pods = read_pods(node, manifests)?;
         master.lost_files = lacking_files(node, &pods)?.into_iter().collect();
-        if !stat::exists(node.path(KUBELET_CONF))? && stat::exists(node.path(KUBELET_CERTIFICATE))?
+        if is_lost(node, Path::new(KUBELET_CONF))? && stat::exists(node.path(KUBELET_CERTIFICATE))?
         {
             master.lost_files.push(KUBELET_CONF.into());
         }
@@ -142,7 +142,11 @@ fn manifests(node: &Node) -> Result<([Manifest; 3], Copies), FileError> {
     let mut found = [Manifest::Missing, Manifest::Missing, Manifest::Missing];
     for file in files {
         let path = directory.join(&file);
-        let parsed = StaticPod::parse(&node.read(&path)?.unwrap_or_default());
+        // An empty file has nothing left to correct, so it counts as missing.
+        let Some(bytes) = node.read(&path)?.filter(|bytes| !bytes.is_empty()) else {
+            continue;
+        };
+        let parsed = StaticPod::parse(&bytes);
         for (component, manifest) in Component::ALL.into_iter().zip(&mut found) {
             match &parsed {
                 Ok(pod) if runs(pod, component) && matches!(manifest, Manifest::Valid(_)) => {
@@ -229,6 +233,12 @@ mod tests {
         ];
         assert_eq!(on_host(&[&kubeconfigs[..], &renamed].concat()), [""; 0]);
         assert_eq!(on_host(&renamed[1..]), ["manifest-missing kube-apiserver"]);
+        let emptied = [
+            ("manifests/kube-apiserver.yaml", ""),
+            renamed[1],
+            renamed[2],
+        ];
+        assert_eq!(on_host(&emptied), ["manifest-missing kube-apiserver"]);
     }
 
     #[test]

@@ -41,7 +41,7 @@ struct CaCopy {
 /// Points `pki.ca` at another node's copy if the named key is on a node, and can't be had there.
 pub(crate) fn fall_back_to_copy(spec: &mut Cluster) {
     let named = ca_files(&spec.pki);
-    let key = stat::is_file(spec.hosts.resolve(&named.key));
+    let key = stat::has_content(spec.hosts.resolve(&named.key));
     let host_answers = match if_readable(key) {
         Ok(Some(false)) => true,
         Err(_) => false,

@@ -11,7 +11,7 @@ use etcdha_host::stat::{self, FileKind};
 use etcdha_inventory::nodes::SharedFiles;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::PkiSpec;
-use etcdha_plan::is_missing_or_unwritten;
+use etcdha_plan::is_lost;
 
 /// Adds what a pod reads. `pki` is kubeadm's directory for certificates.
 pub(crate) fn add_pod(
@@ -114,7 +114,14 @@ pub(crate) fn lacking_files(
     let needed: BTreeSet<_> = pods.iter().flat_map(|pod| pod.needed_files(&pki)).collect();
     let mut lacking = BTreeSet::new();
     for path in needed {
-        if is_missing_or_unwritten(node, &path)? {
+        if is_lost(node, &path)? {
+            lacking.insert(path);
+        }
+    }
+    // A sidecar may write the configuration when the pod starts.
+    let plain = pods.iter().filter(|pod| !pod.has_sidecar());
+    for path in plain.flat_map(|pod| pod.configuration_files(&pki)) {
+        if !stat::has_content(node.path(&path))? {
             lacking.insert(path);
         }
     }

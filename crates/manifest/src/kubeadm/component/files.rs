@@ -29,6 +29,14 @@ const OWN_KUBECONFIGS: [&str; 3] = [
 /// Flags that name what a component writes.
 const OUTPUT_FLAGS: [&str; 4] = ["audit-log-path", "cert-dir", "log-dir", "log-file"];
 
+/// Flags that name a configuration without whose content the apiserver does not start.
+const CONFIGURATION_FLAGS: [&str; 4] = [
+    "audit-policy-file",
+    "authentication-config",
+    "authorization-config",
+    "encryption-provider-config",
+];
+
 /// A file that a flag of a control plane component names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedFile {
@@ -95,6 +103,16 @@ impl ComponentPod {
         let values = self.flags.values().flatten().map(PathBuf::from);
         let own = values.filter(|path| is_own(path, certificates_dir));
         shared.map(|file| file.path).chain(own).collect()
+    }
+
+    /// The configuration files that must exist and must not be empty, wherever they are.
+    pub fn configuration_files(&self, certificates_dir: &Path) -> Vec<PathBuf> {
+        let volumes = self.mounts(self.container());
+        let values = CONFIGURATION_FLAGS
+            .iter()
+            .filter_map(|flag| self.flag(flag));
+        let files = values.filter_map(|path| on_host(Path::new(path), &volumes, certificates_dir));
+        files.map(|file| file.path).collect()
     }
 
     /// Returns the file on the host that a configuration file names by `path`, such as the settings

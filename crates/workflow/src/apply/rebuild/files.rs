@@ -10,12 +10,62 @@ use etcdha_model::{MemberSpec, RefusalId, counted, file_text, some_of};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::{Action, FileToPut, PutFiles, Step};
 
+use super::incomplete;
 use crate::apply::declare::ca_of;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::hosts::files::operator_node;
 use crate::hosts::pod_files::is_foreign_manifest;
-use crate::snapshot::files::OpenedFiles;
+use crate::snapshot::files::{OpenedFiles, is_signers_file, unusable_keys};
 use crate::{Cluster, ObserveError, Refusal};
+
+/// Refuses a backup that lacks something. `encryption_keys` are those that its values name.
+///
+/// The operator can supply a file such as an audit policy on the first host. A signing key can't be
+/// supplied, because nothing would show that it is the old cluster's.
+pub(super) fn ensure_complete(
+    spec: &Cluster,
+    backup: &OpenedFiles,
+    encryption_keys: &[String],
+) -> Result<(), ObserveError> {
+    let first_hosts = [
+        (Origin::Master, spec.control_planes().next()),
+        (Origin::Etcd, spec.etcd_members().next()),
+    ];
+    let supplier = |entry: &String| {
+        let lacks = |origin| {
+            backup
+                .saved
+                .host(origin)
+                .is_some_and(|it| it.missing.contains(entry))
+        };
+        let (_, first) = first_hosts.iter().find(|(origin, _)| lacks(*origin))?;
+        let is_path = entry.starts_with('/') && !entry.ends_with(')');
+        first.filter(|_| is_path && !is_signers_file(Path::new(entry)))
+    };
+    let (mut missing, mut to_supply) = (unusable_keys(backup), Vec::new());
+    for entry in backup.saved.missing(encryption_keys) {
+        if let Some(first) = supplier(&entry) {
+            let path = spec.node(first).path(&entry);
+            if stat::has_content(&path)? {
+                continue;
+            }
+            to_supply.push(path.to_string());
+        }
+        missing.push(entry);
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let mut refusal = incomplete(&some_of(missing.iter().map(String::as_str)));
+    if to_supply.len() == missing.len() {
+        let fix = format!(
+            "put your own copy at {}, or name another backup",
+            to_supply.join(", ")
+        );
+        refusal = Refusal::new(refusal.id, refusal.what, fix);
+    }
+    Err(refusal.into())
+}
 
 /// Returns true if etcd's CA belongs on the operator's machine, and not on a host.
 fn is_ca_operators(spec: &Cluster, backup: &OpenedFiles) -> bool {

@@ -244,7 +244,7 @@ fn complete_request(
         }
     }
     let ca_key = spec.hosts.resolve(&ca_files(&spec.pki).key);
-    let is_ca_lost = !request.lost.keeps_data || !stat::is_file(ca_key).unwrap_or(false);
+    let is_ca_lost = !request.lost.keeps_data || !stat::has_content(ca_key).unwrap_or(false);
     let ca_place = is_ca_lost.then(|| files::place_ca(&mut spec, &request.backup));
     request.apply.set_spec(spec);
     request.apply.is_restoring = true;
@@ -259,13 +259,7 @@ impl Rebuild {
     ) -> Result<Self, ObserveError> {
         let (apply, spec) = (&request.apply, &request.apply.spec);
         let snapshot = read_snapshot(&request)?;
-        let missing = request
-            .backup
-            .saved
-            .missing(&snapshot.summary.encryption_keys);
-        if !missing.is_empty() {
-            return Err(incomplete(&some_of(missing.iter().map(String::as_str))).into());
-        }
+        files::ensure_complete(spec, &request.backup, &snapshot.summary.encryption_keys)?;
         if request.lost.keeps_masters {
             kept_masters::check(apply, &request.backup, &snapshot.summary.encryption_keys).await?;
         }

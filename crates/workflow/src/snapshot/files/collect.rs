@@ -294,7 +294,7 @@ fn of_operator(spec: &Cluster, cluster_file: &Path) -> Listed {
     let ca = ca_files(&spec.pki);
     let [certificate, key] = [ca.cert, ca.key].map(|path| spec.hosts.resolve(&path));
     let signer = signer_in(files::read(&certificate).ok().as_deref());
-    if let Some(signer) = signer.filter(|_| stat::is_file(&key).unwrap_or(false)) {
+    if let Some(signer) = signer.filter(|_| stat::has_content(&key).unwrap_or(false)) {
         let names = ["/etcd-ca.crt", "/etcd-ca.key"].map(PathBuf::from);
         for (name, source) in names.iter().zip([certificate, key]) {
             add(name.clone(), source, FilePurpose::Model);

@@ -1,6 +1,7 @@
 //! Lists what a backup needs of one host. Nothing is encrypted here.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::saved_files::{
     FilePurpose, SavedFile, SavedFiles, SavedHost, is_plain_path,
@@ -14,9 +15,10 @@ use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
 use etcdha_pki::inspect::first_certificate;
+use etcdha_plan::is_lost;
 
 use crate::hosts::encryption::{self, FoundEncryption};
-use crate::hosts::pod_files::{add_pod, files_below, is_foreign_manifest};
+use crate::hosts::pod_files::{add_pod, files_below, is_foreign_manifest, lacking_files};
 use crate::hosts::{etcd_service, kubelet};
 
 /// Where kubeadm writes the manifest of a stacked etcd.
@@ -48,6 +50,14 @@ const SIGNERS: [(&str, &str, &str); 3] = [
     ("service account key", "sa.pub", "sa.key"),
 ];
 
+/// Returns true for either half of a key that all masters share.
+pub(crate) fn is_signers_file(path: &Path) -> bool {
+    let mut names = SIGNERS
+        .iter()
+        .flat_map(|(_, public, private)| [public, private]);
+    names.any(|name| path.ends_with(name))
+}
+
 /// The files that have been listed so far.
 struct Listing<'a> {
     node: &'a Node,
@@ -70,6 +80,10 @@ impl<'a> Listing<'a> {
         if !is_plain_path(path) || !stat::is_file(self.node.path(path))? {
             return Ok(false);
         }
+        // Nothing is known of a file that is only in a mounted directory, so it may be empty.
+        if purpose != FilePurpose::Default && is_lost(self.node, path)? {
+            return Ok(false);
+        }
         self.host.files.push(SavedFile {
             path: path.to_owned(),
             mode: stat::require(self.node.path(path))?.mode & 0o777,
@@ -81,9 +95,18 @@ impl<'a> Listing<'a> {
 
     fn require(&mut self, path: &Path, purpose: FilePurpose) -> Result<(), FileError> {
         if !self.add(path, purpose)? {
-            self.host.missing.push(path.display().to_string());
+            self.lack(path);
         }
         Ok(())
+    }
+
+    /// Records a file as missing, even if an empty one has been listed in its place.
+    fn lack(&mut self, path: &Path) {
+        self.host.files.retain(|file| file.path != path);
+        let path = path.display().to_string();
+        if !self.host.missing.contains(&path) {
+            self.host.missing.push(path);
+        }
     }
 
     /// Adds the CA that a member trusts, and its key if that is beside it.
@@ -92,7 +115,9 @@ impl<'a> Listing<'a> {
         let Some(certificate) = setup.ca() else {
             return Ok(());
         };
-        self.add(certificate, FilePurpose::Model)?;
+        if !self.add(certificate, FilePurpose::Model)? {
+            return Ok(());
+        }
         let stem = certificate.file_stem().unwrap_or_default().display();
         // These are the names that kubeadm and cfssl give to a key.
         for name in [format!("{stem}.key"), format!("{stem}-key.pem")] {
@@ -173,6 +198,7 @@ pub(crate) fn of_master(
         listing.require(&pki.join(private), FilePurpose::Shared)?;
         let signer = match signer_in(node.read(&public)?.as_deref()) {
             Some(signer) => Some(signer),
+            None if is_lost(node, &public)? => None,
             None => program::digest(node.path(&public))?,
         };
         let signer = signer.map(|signer| (name.to_owned(), signer));
@@ -200,11 +226,13 @@ pub(crate) fn of_master(
 
 fn add_pods(listing: &mut Listing<'_>, pki: &Path) -> Result<(), FileError> {
     let (node, mut shared) = (listing.node, SharedFiles::default());
+    let mut pods = Vec::new();
     for component in Component::ALL {
         match pod_of(node, component)? {
             Ok(pod) => {
                 listing.add(Path::new(&component.manifest()), FilePurpose::Model)?;
                 add_pod(&mut shared, node, &pod, pki)?;
+                pods.push(pod);
             }
             Err(lacking) => listing.host.missing.push(lacking),
         }
@@ -223,6 +251,12 @@ fn add_pods(listing: &mut Listing<'_>, pki: &Path) -> Result<(), FileError> {
         for path in files_below(node, &volume.path)? {
             listing.add(&path, FilePurpose::Default)?;
         }
+    }
+    // A program that has read a file keeps running after that is lost.
+    let named = pods.iter().flat_map(|pod| pod.named_files(pki));
+    let named: BTreeSet<PathBuf> = named.map(|file| file.path).collect();
+    for path in lacking_files(node, &pods)?.intersection(&named) {
+        listing.lack(path);
     }
     listing.host.sockets = shared.sockets.into_iter().collect();
     Ok(())
@@ -244,4 +278,56 @@ fn add_encryption(listing: &mut Listing<'_>) -> Result<(), FileError> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_host::files;
+
+    use super::*;
+
+    const MANIFESTS: [&str; 3] = [
+        include_str!("../../../../../tests/data/control-plane/kube-apiserver.yaml"),
+        include_str!("../../../../../tests/data/control-plane/kube-controller-manager.yaml"),
+        include_str!("../../../../../tests/data/control-plane/kube-scheduler.yaml"),
+    ];
+
+    #[test]
+    fn a_file_that_is_needed_is_missing_if_it_is_gone_or_empty() {
+        let root = tempfile::tempdir().unwrap();
+        let node = Node {
+            name: "m1".parse().unwrap(),
+            host: etcdha_host::Host::at(root.path()),
+        };
+        let write = |path: &str, text: &str| {
+            files::ensure_dir(node.path(path).parent().unwrap(), 0o700).unwrap();
+            files::write_atomic(node.path(path), text.as_bytes(), 0o600).unwrap();
+        };
+        let in_pki = |name: &str| format!("{}/{name}", PkiSpec::KUBEADM_DIR);
+        let [policy, tokens, key] = ["audit.yaml", "tokens.csv", "sa.key"].map(in_pki);
+        let command = "    - kube-apiserver\n";
+        let with_flags = format!(
+            "{command}    - --audit-policy-file={policy}\n    - --token-auth-file={tokens}\n"
+        );
+        for (component, text) in Component::ALL.into_iter().zip(MANIFESTS) {
+            write(&component.manifest(), &text.replace(command, &with_flags));
+        }
+        for (_, public, private) in SIGNERS {
+            write(&in_pki(public), "public");
+            write(&in_pki(private), "private");
+        }
+        let missing = || {
+            let host = of_master(&node, None, None).unwrap();
+            assert!(host.missing.iter().all(|path| host.file(path).is_none()));
+            host.missing
+        };
+        assert_eq!(missing(), [&*policy, &*tokens]);
+        for path in [&policy, &tokens, &key] {
+            write(path, "");
+        }
+        assert_eq!(missing(), [&*key, &*policy]);
+        write(&key, "private");
+        write(&policy, "rules: []");
+        assert_eq!(missing(), [""; 0]);
+    }
 }

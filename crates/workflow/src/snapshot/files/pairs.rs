@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use etcdha_formats::snapshot::Survival;
+use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{KeyError, PrivateKey, pem_blocks};
 
@@ -33,6 +34,42 @@ pub fn check_pairs(opened: &OpenedFiles) -> Survival {
         }
     }
     found
+}
+
+/// Returns the keys that a rebuild would put back and that certainly can't sign, as something that
+/// the backup lacks. Unlike [`check_pairs`], it accepts what only etcdha can't read.
+pub(crate) fn unusable_keys(opened: &OpenedFiles) -> Vec<String> {
+    let mut lacking = Vec::new();
+    let shared = opened.of(Origin::Master);
+    for file in shared.filter(|file| file.purpose == FilePurpose::Shared) {
+        if let Some((public, _)) = SHARED.iter().find(|(_, key)| file.path.ends_with(key)) {
+            let public = opened.read(Origin::Master, file.path.with_file_name(public));
+            // An apiserver may take the public keys of service accounts from any other file.
+            let public = public.filter(|_| !file.path.ends_with("sa.key"));
+            if is_unusable(public, file.contents) {
+                lacking.push(format!("a usable {}", file.path.display()));
+            }
+        }
+    }
+    if let Some([certificate, key]) = opened.etcd_ca()
+        && is_unusable(Some(certificate), key)
+    {
+        lacking.push("a usable key of etcd's CA".to_owned());
+    }
+    lacking
+}
+
+/// Returns true if a key is damaged, or is not the one of this certificate.
+pub(super) fn is_unusable(certificate: Option<&[u8]>, key: &[u8]) -> bool {
+    match PrivateKey::from_pem(key, None) {
+        Ok(key) => certificate.is_some_and(|file| {
+            public_keys(file)
+                .iter()
+                .all(|it| it != key.public_key_der())
+        }),
+        Err(KeyError::Pem(_) | KeyError::NoKey { .. } | KeyError::Malformed { .. }) => true,
+        Err(_) => false,
+    }
 }
 
 fn check(paths: [&Path; 2], (public, key): (&[u8], &[u8]), found: &mut Survival) {
@@ -90,5 +127,10 @@ mod tests {
         assert_eq!(problems(&keys[1].to_pem()), "");
         assert!(problems(&keys[2].to_pem()).contains("does not belong"));
         assert!(problems("nothing").contains("can't be read"));
+
+        let is_refused = |key: &str| is_unusable(Some(file.as_bytes()), key.as_bytes());
+        let [own, other] = [1, 2].map(|index| keys[index].to_pem());
+        assert!(!is_refused(&own) && !is_refused(&own.repeat(2)));
+        assert!(is_refused(&other) && is_refused(&own[..80]) && is_refused(""));
     }
 }

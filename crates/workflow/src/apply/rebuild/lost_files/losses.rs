@@ -9,7 +9,7 @@ use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{ClusterId, MemberSpec, NodeName, RefusalId, Topology, some_of};
-use etcdha_plan::{KUBELET_CONF, SET_ASIDE, is_missing_or_unwritten};
+use etcdha_plan::{KUBELET_CONF, SET_ASIDE, is_lost};
 use etcdha_planner::credentials::ADMIN_CONF;
 
 use super::super::progress::cluster_of;
@@ -124,7 +124,7 @@ fn observe(request: &ApplyRequest, member: &MemberSpec) -> Result<Option<Master>
         // A pod that is there names its kubeconfig itself.
         let is_own = |component: &Component| component.name().ends_with(name);
         let is_of_pod = Component::ALL.iter().any(is_own);
-        if !is_missing_or_unwritten(&node, Path::new(path))? {
+        if !is_lost(&node, Path::new(path))? {
             has_control_plane |= is_of_pod;
         } else if !is_of_pod || lost_manifests.iter().any(is_own) {
             lost_files.insert(path.into());
@@ -192,7 +192,7 @@ pub(super) fn lacking_for_member(
     let mut lacking = [Vec::new(), Vec::new()];
     for (flags, lacking) in [MEMBER_FILES, OTHER_MEMBER_FILES].iter().zip(&mut lacking) {
         for path in flags.iter().filter_map(|flag| setup.file(flag)) {
-            if !stat::exists(node.path(path))? {
+            if !stat::has_content(node.path(path))? {
                 lacking.push(path.to_owned());
             }
         }

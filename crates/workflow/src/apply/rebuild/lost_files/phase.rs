@@ -11,12 +11,12 @@ use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::control_plane::ELECTED;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{NodeName, Refusal, RefusalId, counted, file_text};
+use etcdha_model::{NodeName, Refusal, RefusalId, Sha256, counted, file_text, hex};
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{
     Action, Context, CopyFromMaster, FileExpectation, InitFiles, KUBEADM_LEAVES, KUBELET_CONF,
-    KubeadmJoin, KubeadmWrite, Plan, PutFiles, RestartProgram, Starter, Step, Transient, WaitApi,
-    WaitComponent, WriteFile, is_missing_or_unwritten,
+    KubeadmJoin, KubeadmWrite, Plan, PutFiles, RemoveFile, RestartProgram, Starter, Step,
+    Transient, WaitApi, WaitComponent, WriteFile, is_lost,
 };
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::stage::of_steps;
@@ -173,8 +173,8 @@ fn lacking(repair: &Repair, master: &Master) -> Result<Lacking, ObserveError> {
     }
     for kubeconfig in KUBECONFIGS {
         let path = Path::new(kubeconfig.1);
-        let is_lost = found.shared.remove(path) || master.lost_files.contains(path);
-        if is_lost && is_missing_or_unwritten(&node, path)? {
+        let is_needed = found.shared.remove(path) || master.lost_files.contains(path);
+        if is_needed && is_lost(&node, path)? {
             found.kubeconfigs.push(kubeconfig);
         }
     }
@@ -215,7 +215,7 @@ fn shared_files(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveEr
     }
     let mut chosen: BTreeMap<PathBuf, &Source> = BTreeMap::new();
     for path in needed.union(&wanted) {
-        if stat::exists(node.path(path))? {
+        if stat::has_content(node.path(path))? {
             continue;
         }
         match sources.of_file(&node, path)? {
@@ -231,6 +231,10 @@ fn shared_files(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveEr
             }
         }
     }
+    let manifests = master.lost_manifests.iter().map(|it| it.manifest().into());
+    let manifests = manifests.chain(master.lacks_etcd_manifest().then(|| ETCD_MANIFEST.into()));
+    let replaced = chosen.keys().cloned().chain(found.of_etcd).chain(manifests);
+    let removals = remove_empty(&node, &replaced.collect())?;
     let mut by_source: BTreeMap<Option<&NodeName>, Vec<PathBuf>> = BTreeMap::new();
     for (path, source) in chosen {
         by_source
@@ -238,10 +242,28 @@ fn shared_files(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveEr
             .or_default()
             .push(path);
     }
-    let steps = by_source
+    let copies = by_source
         .into_iter()
         .map(|(from, paths)| copy(repair, from, paths));
-    Ok(steps.map(|it| Step::new(&node.name, it)).collect())
+    let actions = removals.into_iter().chain(copies);
+    Ok(actions.map(|it| Step::new(&node.name, it)).collect())
+}
+
+/// Returns the steps that remove the empty ones of these files, so that no later step has to
+/// overwrite anything.
+fn remove_empty(node: &Node, paths: &BTreeSet<PathBuf>) -> Result<Vec<Action>, FileError> {
+    let mut actions = Vec::new();
+    for path in paths {
+        if stat::is_empty_file(node.path(path))? {
+            actions.push(Action::RemoveFile(RemoveFile {
+                what: format!("the empty file {}", path.display()),
+                path: path.clone(),
+                mode: 0o600,
+                sha256: hex(&Sha256::digest(b"")),
+            }));
+        }
+    }
+    Ok(actions)
 }
 
 /// Returns the step that copies files from a master, or from the backup.
@@ -264,14 +286,17 @@ fn copy(repair: &Repair, from: Option<&NodeName>, paths: Vec<PathBuf>) -> Action
     Action::PutFiles(PutFiles::new(what, files.collect()))
 }
 
-/// The certificates can be planned only when their CA is there.
+/// The certificates can be planned only when their CA is there, and no empty file is in the way.
 fn etcd_certificates(
     repair: &Repair,
     is_prediction: bool,
 ) -> Result<(Plan, Option<CertificateAuthority>), ObserveError> {
     let (spec, mut masters) = (&repair.request.spec, Vec::new());
+    let mut has_empty_files = false;
     for master in repair.losses.repaired() {
-        if !lacking(repair, master)?.of_etcd.is_empty() {
+        let lost = lacking(repair, master)?.of_etcd;
+        has_empty_files |= !remove_empty(&spec.node(&master.member), &lost)?.is_empty();
+        if !lost.is_empty() {
             masters.push(master);
         }
     }
@@ -279,13 +304,16 @@ fn etcd_certificates(
         return Ok(Default::default());
     };
     let ca = ca_files(&spec.pki);
-    let is_there = |path| stat::is_file(spec.hosts.resolve(path)).unwrap_or(false);
+    let is_there = |path| stat::has_content(spec.hosts.resolve(path)).unwrap_or(false);
     if !is_there(&ca.key) || !is_there(&ca.cert) {
         if is_prediction && repair.sources.etcd_ca_paths().is_some() {
             return Ok(Default::default());
         }
         let what = format!("the key of etcd's CA, {}", ca.key.display());
         return Err(repair.sources.lacking(first, &what).into());
+    }
+    if is_prediction && has_empty_files {
+        return Ok(Default::default());
     }
     let nodes = masters.iter().map(|it| it.member.name.clone()).collect();
     let (certs, found) = observe_certificates(&repair.request, spec, nodes)?;

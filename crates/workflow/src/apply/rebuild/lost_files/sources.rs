@@ -224,6 +224,7 @@ impl Sources {
         let key = path.with_extension("key");
         let backup = self.backup.as_ref().filter(|_| source.master.is_none());
         if let Some(saved) = backup.and_then(|it| it.read(Origin::Master, &key))
+            && stat::has_content(node.path(&key))?
             && let Some(own) = program::digest(node.path(&key))?
             && own != hex(&Sha256::digest(saved))
         {
@@ -253,7 +254,7 @@ impl Sources {
     pub(super) fn locate_etcd_ca(&self, spec: &mut Cluster, losses: &Losses) {
         let key = spec.hosts.resolve(&ca_files(&spec.pki).key);
         let paths = self.etcd_ca_paths();
-        if !stat::is_file(key).unwrap_or(false)
+        if !stat::has_content(key).unwrap_or(false)
             && let Some(([cert, key], master)) = paths.zip(losses.repaired().next())
         {
             let node = spec.node(&master.member);
