@@ -177,6 +177,7 @@ impl Request {
     }
 
     /// Executes the request on this machine. `bytes` are the contents to write.
+    #[expect(clippy::too_many_lines, reason = "it has one arm for each request")]
     pub(super) fn run(
         self,
         store: &KeyStore,
