@@ -425,7 +425,7 @@ fn a_kubeadm_that_has_ended_before_a_certificate_is_continued() {
             let expected = format!("kubeadm on {name} exited with 1");
             assert!(failed.contains(&expected), "{failed}");
         });
-        assert!(host.path(&format!("{file}.key")).exists());
+        assert!(host.path(format!("{file}.key")).exists());
     }
     masters.run_expecting(0, &["apply", "--yes"]);
     is_complete(masters, &NODES);
