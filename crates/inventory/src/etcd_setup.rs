@@ -1,18 +1,21 @@
 //! What a member is set up to run, according to its static pod or its service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::{PathInPod, StaticPod};
-use etcdha_manifest::{EtcdService, EtcdSettings, names_a_file};
+use etcdha_manifest::{EtcdService, EtcdSettings, files_in_flag, names_a_file};
 use etcdha_model::NodeName;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, PairFiles};
 use serde::{Deserialize, Serialize};
 
 /// Where the kubelet looks for static pods.
 pub const MANIFEST_DIR: &str = "/etc/kubernetes/manifests";
+
+/// The flags that name files which are the same on all members, other than CAs.
+const SHARED_FILE_FLAGS: [&str; 3] = ["auth-token", "client-crl-file", "peer-crl-file"];
 
 /// The files that start a member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -42,13 +45,51 @@ pub struct EtcdSetup {
     pub has_hidden_flags: bool,
     /// The paths on the host of the files and directories that its flags name.
     files: BTreeMap<String, PathBuf>,
+    /// Its flags for revocation lists and for the keys of tokens, with paths as on the host.
+    #[serde(skip)]
+    pub shared_settings: EtcdSettings,
+}
+
+/// Returns the flags that name shared files, if `on_host` finds all of those files.
+fn shared_settings(
+    settings: &EtcdSettings,
+    on_host: impl Fn(&str) -> Option<PathBuf>,
+) -> EtcdSettings {
+    let translated = |flag: &str| {
+        let value = settings.get(flag)?;
+        let paths = Some(files_in_flag(flag, value)).filter(|paths| !paths.is_empty())?;
+        let parts = value.split(',').map(|part| {
+            let path = part.split_once('=').map_or(part, |(_, path)| path);
+            if !paths.contains(&path) {
+                return Some(part.to_owned());
+            }
+            Some(format!(
+                "{}{}",
+                part.strip_suffix(path)?,
+                on_host(path)?.display()
+            ))
+        });
+        Some((
+            flag.to_owned(),
+            parts.collect::<Option<Vec<_>>>()?.join(","),
+        ))
+    };
+    SHARED_FILE_FLAGS
+        .into_iter()
+        .filter_map(translated)
+        .collect()
 }
 
 impl EtcdSetup {
+    /// The flag that names the CA for peers.
+    pub const PEER_CA_FLAG: &str = "peer-trusted-ca-file";
+
     /// Reads a service. Its paths are resolved by way of an equivalent pod.
     pub fn of_service(path: PathBuf, service: EtcdService) -> Self {
         let pod = service.as_pod().ok();
         let as_pod = pod.and_then(|pod| Self::of_pod(PathBuf::new(), &pod));
+        let paths = as_pod.map(|setup| (setup.files, setup.shared_settings));
+        let (files, shared_settings) = paths.unwrap_or_default();
         Self {
             path,
             settings: service.settings().unwrap_or_default(),
@@ -59,7 +100,8 @@ impl EtcdSetup {
             copies: Vec::new(),
             image: None,
             has_hidden_flags: false,
-            files: as_pod.map(|setup| setup.files).unwrap_or_default(),
+            files,
+            shared_settings,
         }
     }
 
@@ -85,10 +127,11 @@ impl EtcdSetup {
             let takes_path = names_a_file(flag) || flag.ends_with("-dir");
             value.starts_with('/') || (takes_path && !value.is_empty())
         });
-        let files = paths.filter_map(|(flag, value)| match pod.locate(container, value) {
-            PathInPod::Host { path, .. } => Some((flag.clone(), path.into())),
+        let on_host = |path: &str| match pod.locate(container, path) {
+            PathInPod::Host { path, .. } => Some(PathBuf::from(path)),
             _ => None,
-        });
+        };
+        let files = paths.filter_map(|(flag, value)| Some((flag.clone(), on_host(value)?)));
         Some(Self {
             path,
             unit: None,
@@ -99,6 +142,7 @@ impl EtcdSetup {
             image: container.image.as_ref().map(|image| image.value.clone()),
             has_hidden_flags,
             files: files.collect(),
+            shared_settings: shared_settings(&settings, on_host),
             settings,
         })
     }
@@ -124,6 +168,15 @@ impl EtcdSetup {
     /// The file or directory on the host that a flag names.
     pub fn file(&self, flag: &str) -> Option<&Path> {
         self.files.get(flag).map(PathBuf::as_path)
+    }
+
+    /// The files on the host that [`Self::shared_settings`] name.
+    pub fn shared_files(&self) -> BTreeSet<PathBuf> {
+        let settings = self.shared_settings.iter();
+        settings
+            .flat_map(|(flag, value)| files_in_flag(flag, value))
+            .map(PathBuf::from)
+            .collect()
     }
 
     /// Its data directory. If its files name none, the cluster file's is the most likely one.
@@ -168,6 +221,12 @@ impl EtcdSetup {
             .or_else(|| self.file("peer-trusted-ca-file"))
     }
 
+    /// The CA for peers, if that is in another file than the one for clients.
+    pub fn separate_peer_ca(&self) -> Option<&Path> {
+        self.file(Self::PEER_CA_FLAG)
+            .filter(|path| self.ca() != Some(path))
+    }
+
     /// The URLs in a flag.
     pub fn urls(&self, flag: &str) -> Vec<EtcdUrl> {
         let texts = self.list(flag);
@@ -186,5 +245,30 @@ impl EtcdSetup {
             _ => None,
         });
         addresses.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_files_are_followed_to_the_host() {
+        let shared = |flag: &str, value: &str| {
+            let on_host = |path: &str| Some(Path::new("/host").join(path.strip_prefix("/pod/")?));
+            shared_settings(&[(flag.to_owned(), value.to_owned())].into(), on_host).remove(flag)
+        };
+        let token = "jwt,pub-key=/pod/key.pub,priv-key=/pod/key,sign-method=RS256";
+        assert_eq!(
+            shared("auth-token", token),
+            Some(token.replace("pod", "host"))
+        );
+        assert_eq!(
+            shared("peer-crl-file", "/pod/a.crl").unwrap(),
+            "/host/a.crl"
+        );
+        assert_eq!(shared("peer-crl-file", "/image/a.crl"), None);
+        assert_eq!(shared("auth-token", "simple"), None);
+        assert_eq!(shared("key-file", "/pod/server.key"), None);
     }
 }

@@ -82,6 +82,16 @@ pub struct JoiningHost {
     pub ca_file: CaFileState,
     /// The step that gives it the CA for peers, if there is one and it lacks that.
     pub peer_ca_file: Option<WriteFile>,
+    /// The files that all members share, and that its etcd might not be able to read yet.
+    pub shared_files: Vec<SharedFile>,
+}
+
+/// A file that the running members' flags name, such as a revocation list.
+#[derive(Clone, Debug)]
+pub struct SharedFile {
+    pub path: PathBuf,
+    /// The member from which it is copied, or `None` if the host has it.
+    pub from: Option<NodeName>,
 }
 
 impl JoiningHost {

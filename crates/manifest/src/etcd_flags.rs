@@ -63,6 +63,19 @@ pub fn names_a_file(name: &str) -> bool {
     find(name).is_some_and(|flag| flag.kind == File)
 }
 
+/// Returns the files that etcd reads because of a flag. `--auth-token` names its keys among other
+/// options, as in `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256`.
+pub fn files_in_flag<'a>(name: &str, value: &'a str) -> Vec<&'a str> {
+    if name != "auth-token" {
+        return Vec::from_iter((names_a_file(name) && !value.is_empty()).then_some(value));
+    }
+    let options = value.split(',').filter_map(|option| option.split_once('='));
+    let keys = options.filter(|(option, path)| {
+        matches!(*option, "pub-key" | "priv-key") && path.starts_with('/')
+    });
+    keys.map(|(_, path)| path).collect()
+}
+
 /// True when `version` accepts the flag.
 pub fn knows(version: &EtcdVersion, name: &str) -> bool {
     find(name).is_some_and(|flag| flag.is_in(version))

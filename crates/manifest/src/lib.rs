@@ -37,7 +37,7 @@ pub use error::ManifestError;
 pub use etcd_address::{
     AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_service,
 };
-pub use etcd_flags::{knows as is_etcd_flag, names_a_file};
+pub use etcd_flags::{files_in_flag, knows as is_etcd_flag, names_a_file};
 pub use etcd_pod::{
     ATTEMPT_ANNOTATION, ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts,
     RenderError, UrlForms, attempt_of, check_release, holds_etcd_pod, render,

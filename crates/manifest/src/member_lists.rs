@@ -98,14 +98,9 @@ pub fn with_binary(text: &str, path: &str) -> Option<String> {
     )
 }
 
-/// Returns the cluster file with another list in place of `etcd.extraArgs`.
+/// Returns the cluster file with this list as its `etcd.extraArgs`.
 pub fn with_extra_args(text: &str, settings: &EtcdSettings) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
-    let etcd = unshared(&tree, tree.root(), "etcd")?;
-    let (name, list) = (
-        key(&tree, etcd, "extraArgs")?,
-        unshared(&tree, etcd, "extraArgs")?,
-    );
     let item = |(name, value): (&String, &String)| {
         let value = serde_json::Value::from(value.as_str());
         format!(
@@ -116,6 +111,16 @@ pub fn with_extra_args(text: &str, settings: &EtcdSettings) -> Option<String> {
         )
     };
     let items = Vec::from_iter(settings.iter().map(item));
+    let etcd = unshared(&tree, tree.root(), "etcd");
+    let Some(name) = etcd.and_then(|etcd| key(&tree, etcd, "extraArgs")) else {
+        return with_entry(
+            &tree,
+            "etcd",
+            "extraArgs",
+            &format!("[{}]", items.join(", ")),
+        );
+    };
+    let list = unshared(&tree, etcd?, "extraArgs")?;
     let new = if items.is_empty() || tree.is_flow(list) {
         format!(": [{}]", items.join(", "))
     } else {

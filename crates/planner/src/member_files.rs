@@ -137,9 +137,6 @@ pub fn chown_files(
     account: Account,
     more: Vec<PathBuf>,
 ) -> Option<Action> {
-    if account.uid == 0 {
-        return None;
-    }
     let directory = &cluster.pki.host_dir;
     let mut owned = Vec::from_iter(cluster.etcd.has_tls().then(|| ca_in(directory, cluster)));
     // The other key pairs belong to etcd's clients.
@@ -161,11 +158,25 @@ pub fn chown_files(
             }
         }
     }
+    chown_to_service(cluster, account, [more, owned].concat(), traversable)
+}
+
+/// The step that lets the service's user own some files and enter some directories, or `None` for
+/// root.
+pub fn chown_to_service(
+    cluster: &ClusterSpec,
+    account: Account,
+    owned: Vec<PathBuf>,
+    entered: Vec<PathBuf>,
+) -> Option<Action> {
+    if account.uid == 0 {
+        return None;
+    }
     Some(Action::GiveFiles(ChownFiles {
         user: cluster.etcd.service.user.clone(),
         uid: account.uid,
         gid: account.gid,
-        owned: [more, owned].concat(),
-        entered: traversable,
+        owned,
+        entered,
     }))
 }

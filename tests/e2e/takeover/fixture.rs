@@ -56,7 +56,10 @@ impl Installed {
 
     /// Runs etcdctl on a host with the installer's files, until it succeeds.
     pub(crate) fn etcdctl(&self, name: &str, line: &str) -> String {
-        let (host, url) = (self.hosts.host(name), self.layout.local_url());
+        self.etcdctl_at(self.hosts.host(name), self.layout.local_url(), line)
+    }
+
+    pub(super) fn etcdctl_at(&self, host: &Host, url: &str, line: &str) -> String {
         let mut line = format!("/usr/local/bin/etcdctl {line} --endpoints={url}");
         if let Some([ca, .., client]) = self
             .layout

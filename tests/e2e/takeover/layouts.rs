@@ -98,7 +98,7 @@ impl Layout {
         }
     }
 
-    fn url(self, host: &Host, port: u16) -> String {
+    pub(super) fn url(self, host: &Host, port: u16) -> String {
         match self {
             Etcdadm => format!("https://[{}]:{port}", host.address6()),
             Debian => format!("http://{}:{port}", host.address()),

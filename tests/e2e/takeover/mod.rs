@@ -9,3 +9,4 @@ mod kubeadm_external;
 pub(crate) mod layouts;
 mod life;
 mod loopback;
+mod rebuild;

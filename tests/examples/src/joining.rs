@@ -53,6 +53,7 @@ pub fn empty_hosts(spec: &ClusterSpec, names: &[NodeName]) -> Joining {
             subjects: Vec::new(),
             ca_file: CaFileState::Missing,
             peer_ca_file: None,
+            shared_files: Vec::new(),
         }
     };
     Joining {

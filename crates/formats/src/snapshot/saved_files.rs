@@ -59,7 +59,7 @@ pub struct SavedFile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FilePurpose {
-    /// Every master must have exactly this file.
+    /// Every master, or every etcd member, must have exactly this file.
     Shared,
     /// It is put back unless the new host has a file of its own at that path.
     Default,
@@ -88,6 +88,13 @@ pub struct SavedHost {
     pub kubernetes_version: Option<String>,
     /// True if its etcd member uses TLS.
     pub uses_tls: bool,
+    /// The flags of its etcd member that name files which all members share, such as a revocation
+    /// list.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub member_flags: BTreeMap<String, String>,
+    /// The key of a separate CA for etcd's peers, if it is among the files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_ca_key: Option<PathBuf>,
     /// What a restore needs of this host, and could not be saved.
     pub missing: Vec<String>,
 }
@@ -165,6 +172,12 @@ impl SavedFiles {
     pub fn etcd_ca_holder(&self) -> Option<&SavedHost> {
         let mut hosts = self.hosts.values().rev();
         hosts.find(|host| host.etcd_ca.is_some())
+    }
+
+    /// The host that describes etcd's members: one of an external etcd, or else a master.
+    pub fn member(&self) -> Option<(Origin, &SavedHost)> {
+        let mut origins = [Origin::Etcd, Origin::Master].into_iter();
+        origins.find_map(|origin| Some((origin, self.host(origin)?)))
     }
 
     pub fn cluster_file(&self) -> Option<&SavedFile> {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::flag_set::FlagSet;
-use crate::etcd_flags::{self, Kind};
+use crate::etcd_flags::files_in_flag;
 
 /// One directory and the volume's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,9 +52,9 @@ fn mount(name: String, directory: &Path) -> Mount {
 fn certificate_directories(flags: &FlagSet) -> BTreeSet<PathBuf> {
     let files = flags
         .iter()
-        .filter(|(name, _)| etcd_flags::find(name).is_some_and(|flag| flag.kind == Kind::File));
+        .flat_map(|(name, value)| files_in_flag(name, value));
     files
-        .filter_map(|(_, path)| Path::new(path).parent().map(Path::to_owned))
+        .filter_map(|path| Path::new(path).parent().map(Path::to_owned))
         .collect()
 }
 

@@ -1,4 +1,4 @@
-//! Copies the files that all masters share to a new one.
+//! Copies the files that all masters, or all etcd members, share to a new one.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Finds the CA that members trust for each other, if that is not the one for their clients.
 //!
-//! The cluster file does not name it. The members' own flags do, and its key is used where a member
-//! keeps it beside the certificate.
+//! The members' own flags name it, or `etcd.extraArgs` before there are members. Its key is used
+//! where a member keeps it beside the certificate.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
-use etcdha_inventory::{CaCopy, PeerCa};
+use etcdha_inventory::{CaCopy, EtcdSetup, PeerCa};
 use etcdha_model::{MemberSpec, RefusalId};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::key_beside;
@@ -30,11 +30,14 @@ pub(crate) fn of_member(
     signers: &[CertificateFacts],
 ) -> Result<Option<PeerCa>, FileError> {
     let node = spec.node(member);
-    let Some(setup) = read_setup(spec, member, &node)? else {
-        return Ok(None);
-    };
-    let path = setup.file("peer-trusted-ca-file");
-    let Some(path) = path.filter(|path| setup.ca() != Some(path)) else {
+    let setup = read_setup(spec, member, &node)?;
+    let declared = spec
+        .etcd
+        .extra_args
+        .iter()
+        .find(|it| it.name == EtcdSetup::PEER_CA_FLAG);
+    let declared = declared.map(|it| Path::new(&it.value));
+    let Some(path) = setup.as_ref().map_or(declared, EtcdSetup::separate_peer_ca) else {
         return Ok(None);
     };
     let trusted = certificates_in(&node, path)?.unwrap_or_default();

@@ -15,9 +15,9 @@ use etcdha_manifest as manifest;
 use etcdha_manifest::EtcdPodConfig;
 use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, bytes, counted};
 use etcdha_plan::{
-    Action, AddLearner, CaTarget, FileExpectation, InstallCa, JoinTarget, MakeLeaves, Plan,
-    PrepareDataDir, Promote, Step, Target, VerifyMembers, VotersAfter, WaitCaughtUp, WaitStarted,
-    WriteFile,
+    Action, AddLearner, CaTarget, CopyFromMaster, FileExpectation, InstallCa, JoinTarget,
+    MakeLeaves, Plan, PrepareDataDir, Promote, Step, Target, VerifyMembers, VotersAfter,
+    WaitCaughtUp, WaitStarted, WriteFile,
 };
 
 use super::facts::Facts;
@@ -185,6 +185,18 @@ impl<'a> Builder<'a> {
         }
         if let Some(file) = &target.peer_ca_file {
             self.push(on, Action::WriteFile(file.clone()));
+        }
+        let lacking = target
+            .shared_files
+            .iter()
+            .filter(|file| file.from.is_some());
+        if let Some(from) = lacking.clone().find_map(|file| file.from.clone()) {
+            let copy = CopyFromMaster {
+                from,
+                paths: lacking.map(|file| file.path.clone()).collect(),
+                directories: Vec::new(),
+            };
+            self.push(on, Action::CopyFromMaster(copy));
         }
         Ok(())
     }

@@ -49,7 +49,8 @@ impl Builder<'_> {
             let config = config
                 .filter(|file| file.mode & 0o004 == 0)
                 .map(|file| file.path.clone());
-            let more = Vec::from_iter(std::iter::once(data_dir.to_owned()).chain(config));
+            let mut more = Vec::from_iter(std::iter::once(data_dir.to_owned()).chain(config));
+            more.extend(target.shared_files.iter().map(|file| file.path.clone()));
             let account = target.service.as_ref().and_then(|service| service.account);
             let chown =
                 account.and_then(|account| chown_files(&self.request.spec, spec, account, more));

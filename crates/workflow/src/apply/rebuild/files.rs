@@ -162,7 +162,8 @@ pub(super) fn to_put(path: &Path, mode: u32, contents: &[u8]) -> FileToPut {
     }
 }
 
-fn put(
+/// Returns the step that writes those of these files that the host lacks.
+pub(super) fn put(
     node: &Node,
     files: Vec<FileToPut>,
     what: impl Fn(usize) -> String,

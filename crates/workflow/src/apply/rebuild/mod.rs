@@ -12,6 +12,7 @@ mod first_master;
 mod kept_masters;
 mod kubeadm_config;
 pub mod lost_files;
+mod member_files;
 mod nodes;
 mod old_hosts;
 mod phase;
@@ -242,6 +243,10 @@ fn complete_request(
             Err(_) if request.file.is_from_backup() => {}
             Err(refusal) => notes.push(format!("This file is not used: {}.", refusal.what)),
         }
+    }
+    if !request.lost.keeps_data && request.lost.rebuilt_from().is_none() {
+        let text = &mut request.file.text;
+        notes.extend(member_files::declare(&mut spec, text, &request.backup)?);
     }
     let ca_key = spec.hosts.resolve(&ca_files(&spec.pki).key);
     let is_ca_lost = !request.lost.keeps_data || !stat::has_content(ca_key).unwrap_or(false);

@@ -9,7 +9,9 @@ use etcdha_planner::commands::apply::join;
 use etcdha_planner::commands::apply::stage::of_steps;
 
 use super::progress::Marker;
-use super::{Rebuild, data, files, first_master, kept_masters, kubeadm_config, nodes};
+use super::{
+    Rebuild, data, files, first_master, kept_masters, kubeadm_config, member_files, nodes,
+};
 use crate::apply::create::etcd;
 use crate::apply::{http_proxy, stage};
 use crate::run::phases::{self, PlannedPhase};
@@ -114,6 +116,9 @@ impl Phase {
                 let first = bare.and_then(|_| spec.control_planes().next());
                 let ca_place = rebuild.ca_place.as_ref();
                 steps.extend(files::plan(spec, first, &request.backup, ca_place)?);
+                if !request.lost.keeps_data {
+                    steps.extend(member_files::plan(spec, &request.backup)?);
+                }
                 steps.extend(rebuild.marker.step(spec)?);
                 of_steps(steps)
             }

@@ -2,6 +2,7 @@
 
 mod inherit;
 mod links;
+mod shared_files;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use etcdha_host::node::Node;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{Hosts, http, parallel_map, probe, stat, systemd};
 use etcdha_inventory::joining::{
-    CaFileState, ConsistencyError, Joining, JoiningHost, JoiningService, PortState,
+    CaFileState, ConsistencyError, Joining, JoiningHost, JoiningService, PortState, SharedFile,
 };
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{CaCopy, Inventory, MANIFEST_DIR, PairState, PeerCa};
@@ -123,10 +124,14 @@ async fn hosts(
 ) -> Result<Vec<JoiningHost>, ObserveError> {
     let spec = &request.spec;
     let model = inherit::model(spec, running)?;
+    let shared = running
+        .first()
+        .map(|peer| shared_files::of_member(spec, peer));
+    let shared = shared.transpose()?.unwrap_or_default();
     let ports = join_all(new.iter().map(|member| ports(spec, member))).await;
     let targets = parallel_map(new.iter().zip(ports), |(member, ports)| {
         let service = service(spec, member, model.as_ref())?;
-        target(request, member, standard, peer_ca, ports, service)
+        target(request, member, standard, peer_ca, ports, service, &shared)
     });
     targets.into_iter().collect()
 }
@@ -207,6 +212,7 @@ fn target(
     peer_ca: Option<&PeerCa>,
     ports: Vec<(u16, PortState)>,
     service: Option<JoiningService>,
+    shared: &[SharedFile],
 ) -> Result<JoiningHost, ObserveError> {
     let spec = &request.spec;
     let node = spec.node(member);
@@ -255,6 +261,7 @@ fn target(
         certificates,
         subjects,
         ca_file: ca_file(&node, request, standard.trusted)?,
+        shared_files: shared_files::due_on(&node, shared)?,
         peer_ca_file: match peer_ca {
             Some(ca) => peer_ca::installation(ca, &node)??,
             None => None,

@@ -43,6 +43,12 @@ impl Listed {
         Self { host, sources }
     }
 
+    fn peer_ca_key(&self) -> Option<HostPath> {
+        let key = self.host.peer_ca_key.as_ref()?;
+        let mut files = self.host.files.iter().zip(&self.sources);
+        files.find_map(|(file, source)| (file.path == *key).then(|| source.clone()))
+    }
+
     /// A file that can't be read, or does not fit, is recorded as missing.
     fn encrypt(mut self, recipients: &[String], space_left: &mut u64) -> SavedHost {
         let files = std::mem::take(&mut self.host.files);
@@ -204,9 +210,10 @@ fn list(sources: &FileSources, members: Option<&[MemberInfo]>) -> BTreeMap<Origi
     let mut found: Vec<_> = found.into_iter().flatten().collect();
     // Of each kind, the first host that lacks the least is taken.
     found.sort_by_key(|(_, it)| (it.host.missing.len(), it.host.etcd_ca.is_none()));
+    let peer_ca_key = found.iter().find_map(|(_, listed)| listed.peer_ca_key());
     let mut chosen: BTreeMap<_, _> = found.into_iter().rev().collect();
     if let Some((spec, path)) = &sources.cluster {
-        chosen.insert(Origin::Operator, of_operator(spec, path));
+        chosen.insert(Origin::Operator, of_operator(spec, path, peer_ca_key));
     }
     chosen
 }
@@ -252,7 +259,8 @@ fn list_host(
 }
 
 /// Lists the cluster file, the files below its directory that it names, and the CA that it names.
-fn of_operator(spec: &Cluster, cluster_file: &Path) -> Listed {
+/// The key of a CA for peers goes with them, because a job's own host may not have it.
+fn of_operator(spec: &Cluster, cluster_file: &Path, peer_ca_key: Option<HostPath>) -> Listed {
     let mut listed = Listed {
         host: SavedHost::default(),
         sources: Vec::new(),
@@ -291,6 +299,11 @@ fn of_operator(spec: &Cluster, cluster_file: &Path) -> Listed {
             );
         }
     }
+    let peer_ca_key = peer_ca_key.map(|source| {
+        let name = PathBuf::from("/etcd-peer-ca.key");
+        add(name.clone(), source, FilePurpose::Model);
+        name
+    });
     let ca = ca_files(&spec.pki);
     let [certificate, key] = [ca.cert, ca.key].map(|path| spec.hosts.resolve(&path));
     let signer = signer_in(files::read(&certificate).ok().as_deref());
@@ -303,5 +316,6 @@ fn of_operator(spec: &Cluster, cluster_file: &Path) -> Listed {
         let name = SavedFiles::ETCD_SIGNER.to_owned();
         listed.host.signers.insert(name, signer);
     }
+    listed.host.peer_ca_key = peer_ca_key;
     listed
 }

@@ -15,6 +15,7 @@ use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
 use etcdha_pki::inspect::first_certificate;
+use etcdha_pki::key_beside;
 use etcdha_plan::is_lost;
 
 use crate::hosts::encryption::{self, FoundEncryption};
@@ -109,6 +110,27 @@ impl<'a> Listing<'a> {
         }
     }
 
+    /// Adds the revocation lists, the keys for tokens, and a separate CA for peers.
+    fn add_shared_by_members(&mut self, setup: &EtcdSetup) -> Result<(), FileError> {
+        self.host.member_flags.clone_from(&setup.shared_settings);
+        for path in setup.shared_files() {
+            self.require(&path, FilePurpose::Shared)?;
+        }
+        if let Some((for_peers, for_clients)) = setup.separate_peer_ca().zip(setup.ca())
+            && signer_in(self.node.read(for_peers)?.as_deref())
+                != signer_in(self.node.read(for_clients)?.as_deref())
+        {
+            self.require(for_peers, FilePurpose::Shared)?;
+            let flag = EtcdSetup::PEER_CA_FLAG.to_owned();
+            self.host
+                .member_flags
+                .insert(flag, for_peers.display().to_string());
+            let key = key_beside(for_peers);
+            self.host.peer_ca_key = self.add(&key, FilePurpose::Model)?.then_some(key);
+        }
+        Ok(())
+    }
+
     /// Adds the CA that a member trusts, and its key if that is beside it.
     fn add_etcd_ca(&mut self, setup: &EtcdSetup) -> Result<(), FileError> {
         self.host.uses_tls = setup.value("cert-file").is_some();
@@ -160,6 +182,7 @@ pub(super) fn of_member(node: &Node, setup: &EtcdSetup) -> Result<SavedHost, Fil
         listing.add(&file.path, FilePurpose::Model)?;
     }
     listing.add_etcd_ca(setup)?;
+    listing.add_shared_by_members(setup)?;
     Ok(listing.host)
 }
 
@@ -207,6 +230,7 @@ pub(crate) fn of_master(
     if let Some(setup) = stacked {
         listing.require(&setup.path, FilePurpose::Model)?;
         listing.add_etcd_ca(setup)?;
+        listing.add_shared_by_members(setup)?;
     }
     // The names in this certificate are those by which clients reach the API.
     listing.add(&pki.join("apiserver.crt"), FilePurpose::Model)?;

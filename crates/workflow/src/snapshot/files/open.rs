@@ -10,9 +10,11 @@ use etcdha_formats::snapshot::saved_files::{
     FILES_SUFFIX, FilePurpose, Origin, SavedFiles, SavedHost,
 };
 use etcdha_host::{files, stat};
+use etcdha_inventory::EtcdSetup;
 use etcdha_model::{Sha256, SnapshotLocation, hex};
 use zeroize::Zeroizing;
 
+use super::pairs::is_unusable;
 use crate::snapshot::source::{Source, SourceError, SourceRequest, identities};
 
 /// The files of a backup, in the clear.
@@ -63,6 +65,16 @@ impl OpenedFiles {
         let (origin, _) = self.saved.hosts.iter().find(is_holder)?;
         let [certificate, key] = holder.etcd_ca.as_ref()?;
         Some([self.read(*origin, certificate)?, self.read(*origin, key)?])
+    }
+
+    /// The key of the members' separate CA for peers, from any host that has the right one.
+    pub fn peer_ca_key(&self) -> Option<&[u8]> {
+        let (origin, member) = self.saved.member()?;
+        let certificate = self.read(origin, member.member_flags.get(EtcdSetup::PEER_CA_FLAG)?)?;
+        let hosts = self.saved.hosts.iter();
+        let mut keys =
+            hosts.filter_map(|(origin, host)| self.read(*origin, host.peer_ca_key.as_ref()?));
+        keys.find(|key| !is_unusable(Some(certificate), key))
     }
 
     pub fn cluster_file(&self) -> Option<&[u8]> {

@@ -42,10 +42,8 @@ const MEMBER_FILES: [&str; 6] = [
     "peer-trusted-ca-file",
 ];
 
-/// The flags that name further files of a member, which `certs gen` does not write.
-const OTHER_MEMBER_FILES: [&str; 6] = [
-    "client-crl-file",
-    "peer-crl-file",
+/// The flags that name further certificates of a member, which `certs gen` does not write.
+const OTHER_MEMBER_FILES: [&str; 4] = [
     "client-cert-file",
     "client-key-file",
     "peer-client-cert-file",
@@ -190,10 +188,19 @@ pub(super) fn lacking_for_member(
     setup: &EtcdSetup,
 ) -> Result<[Vec<PathBuf>; 2], FileError> {
     let mut lacking = [Vec::new(), Vec::new()];
-    for (flags, lacking) in [MEMBER_FILES, OTHER_MEMBER_FILES].iter().zip(&mut lacking) {
-        for path in flags.iter().filter_map(|flag| setup.file(flag)) {
-            if !stat::has_content(node.path(path))? {
-                lacking.push(path.to_owned());
+    let named = |flags: &[&str]| {
+        BTreeSet::from_iter(
+            flags
+                .iter()
+                .filter_map(|flag| setup.file(flag))
+                .map(Path::to_owned),
+        )
+    };
+    let others = &named(&OTHER_MEMBER_FILES) | &setup.shared_files();
+    for (paths, lacking) in [named(&MEMBER_FILES), others].into_iter().zip(&mut lacking) {
+        for path in paths {
+            if !stat::has_content(node.path(&path))? {
+                lacking.push(path);
             }
         }
     }

@@ -274,7 +274,10 @@ fn read_master(node: &Node, master: &Master) -> Result<Source, FileError> {
         host.addresses.push(master.member.address);
     }
     let mut texts: BTreeMap<PathBuf, Vec<u8>> = BTreeMap::new();
-    let is_key = |path: &Path| host.etcd_ca.as_ref().is_some_and(|[_, key]| key == path);
+    let is_key = |path: &Path| {
+        host.etcd_ca.as_ref().is_some_and(|[_, key]| key == path)
+            || host.peer_ca_key.as_deref() == Some(path)
+    };
     for file in &host.files {
         if file.purpose == FilePurpose::Model && !is_key(&file.path) {
             texts.insert(

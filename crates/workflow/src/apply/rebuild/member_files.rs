@@ -1,0 +1,145 @@
+//! Gives the new members the files that the old ones shared: revocation lists, the keys for tokens,
+//! and a separate CA for peers.
+//!
+//! Invariant: the new members accept no certificate that the old ones rejected, unless the plan
+//! warns of that.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_host::stat;
+use etcdha_inventory::EtcdSetup;
+use etcdha_manifest::member_lists::with_extra_args;
+use etcdha_manifest::{EtcdSettings, files_in_flag};
+use etcdha_model::{ClusterSpec, ExtraArg, MemberSpec, RefusalId, Topology};
+use etcdha_pki::{key_beside, kinds_of};
+use etcdha_plan::{FileToPut, Step};
+use etcdha_planner::member_files::{ca_in, chown_to_service, pair_in};
+
+use super::files::{put, to_put};
+use crate::snapshot::files::OpenedFiles;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// Adds the old members' flags for those files to `spec` and to the text of its file, unless it has
+/// them. Returns what the operator should know.
+pub(super) fn declare(
+    spec: &mut ClusterSpec,
+    text: &mut String,
+    backup: &OpenedFiles,
+) -> Result<Vec<String>, Refusal> {
+    let declared = settings_of(&spec.etcd.extra_args);
+    let mut added = backup
+        .saved
+        .member()
+        .map(|(_, host)| host.member_flags.clone())
+        .unwrap_or_default();
+    added.retain(|flag, _| !declared.contains_key(flag));
+    let mut notes = Vec::new();
+    if backup.peer_ca_key().is_none() && added.remove(EtcdSetup::PEER_CA_FLAG).is_some() {
+        notes.push(
+            "The old members had a separate CA for peers, and the backup lacks its key. The new \
+             members trust the CA of their clients for peers too."
+                .to_owned(),
+        );
+    }
+    if added.is_empty() {
+        return Ok(notes);
+    }
+    let flags = added
+        .iter()
+        .map(|(flag, value)| format!("--{flag}={value}"));
+    let flags = Vec::from_iter(flags).join(" ");
+    let all: EtcdSettings = declared.into_iter().chain(added).collect();
+    let edited = with_extra_args(text, &all).and_then(|edited| {
+        let arguments = ClusterSpec::parse(&edited).ok()?.spec.etcd.extra_args;
+        (settings_of(&arguments) == all).then_some((edited, arguments))
+    });
+    (*text, spec.etcd.extra_args) = edited.ok_or_else(|| {
+        let what = format!("the old members ran with {flags}, which the cluster file lacks");
+        Refusal::new(
+            RefusalId::ManifestImpossible,
+            what,
+            "add that under etcd.extraArgs",
+        )
+    })?;
+    notes.push(format!(
+        "The old members ran with {flags}, so etcd.extraArgs gets that too."
+    ));
+    Ok(notes)
+}
+
+fn settings_of(arguments: &[ExtraArg]) -> EtcdSettings {
+    let pairs = arguments
+        .iter()
+        .map(|it| (it.name.clone(), it.value.clone()));
+    pairs.collect()
+}
+
+/// Plans the files that `etcd.extraArgs` names, for each member.
+///
+/// # Errors
+/// Neither a host nor the backup has one of them.
+pub(super) fn plan(spec: &Cluster, backup: &OpenedFiles) -> Result<Vec<Step>, ObserveError> {
+    let mut steps = Vec::new();
+    for (index, member) in spec.etcd_members().enumerate() {
+        let node = spec.node(member);
+        let mut files = saved_for(spec, member, backup)?;
+        let paths: Vec<_> = files.iter().map(|file| file.path.clone()).collect();
+        if index == 0
+            && let Some(path) = settings_of(&spec.etcd.extra_args).get(EtcdSetup::PEER_CA_FLAG)
+            && let Some(key) = backup.peer_ca_key()
+        {
+            files.push(to_put(&key_beside(Path::new(path)), 0o600, key));
+        }
+        steps.extend(put(&node, files, |_| {
+            "the files that etcd's flags name".to_owned()
+        })?);
+        if spec.topology == Topology::External
+            && !paths.is_empty()
+            && let Some(account) = node.account(&spec.etcd.service.user)?
+        {
+            let action = chown_to_service(spec, account, paths, Vec::new());
+            steps.extend(action.map(|action| Step::new(&member.name, action)));
+        }
+    }
+    Ok(steps)
+}
+
+/// Returns the backup's copies of the files that a member needs.
+fn saved_for(
+    spec: &Cluster,
+    member: &MemberSpec,
+    backup: &OpenedFiles,
+) -> Result<Vec<FileToPut>, ObserveError> {
+    let (issued, mut files) = (issued_to(spec, member), Vec::<FileToPut>::new());
+    let origin = backup.saved.member().map(|(origin, _)| origin);
+    for ExtraArg { name, value } in &spec.etcd.extra_args {
+        for path in files_in_flag(name, value).into_iter().map(PathBuf::from) {
+            if issued.contains(&path) || files.iter().any(|file| file.path == path) {
+                continue;
+            }
+            let on_host = spec.node(member).path(&path);
+            match origin.and_then(|origin| backup.of(origin).find(|file| file.path == path)) {
+                Some(file) => files.push(to_put(&path, file.mode, file.contents)),
+                None if stat::has_content(&on_host)? => {}
+                None => {
+                    let what = format!("etcd's --{name} needs {on_host}, which the backup lacks");
+                    let fix = "put your own copy there, or name another backup";
+                    return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
+                }
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// Returns the files that a member gets with its certificates.
+fn issued_to(spec: &ClusterSpec, member: &MemberSpec) -> Vec<PathBuf> {
+    let directory = &spec.pki.host_dir;
+    let pairs = kinds_of(spec, member)
+        .into_iter()
+        .map(|kind| pair_in(directory, spec, member, kind));
+    pairs
+        .flat_map(|pair| [pair.cert, pair.key])
+        .chain([ca_in(directory, spec)])
+        .collect()
+}
