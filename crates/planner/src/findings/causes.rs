@@ -61,7 +61,7 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
         }
         Id::MemberRejectsClient => same_subject(&[Id::MemberFault]),
         Id::MemberFault => same_subject(&[Id::FilesLost]),
-        Id::CertificateRule(Rule::MissingFile) => always(Id::FilesLost),
+        Id::CertificateRule(Rule::MissingFile | Rule::EmptyFile) => always(Id::FilesLost),
         Id::ApiserverDown => [
             same_subject(&POD_FAULTS),
             same_subject(&[Id::HostUnreachable, Id::MemberDown]),

@@ -65,7 +65,7 @@ fn is_to_join(inventory: &Inventory, name: &NodeName) -> bool {
 fn fix_of(violation: &check::Finding, report: &Certificates, inventory: &Inventory) -> Fix {
     let node = violation.location.node.as_ref();
     let pods = node.and_then(|node| inventory.host(node)?.pods.known());
-    if violation.rule == Rule::MissingFile
+    if matches!(violation.rule, Rule::MissingFile | Rule::EmptyFile)
         && let Some(master) = pods.filter(|it| !it.lost_files.is_empty())
         && let Some(fix) = crate::examine::pods::put_back_for_member(inventory, &master.name)
     {
