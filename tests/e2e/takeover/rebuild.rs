@@ -166,3 +166,31 @@ fn a_backup_with_a_wrong_key_is_refused_before_any_change() {
     assert_has(&etcdha(&cluster.hosts, 3, RESTORE), "[backup-incomplete]");
     assert!(!e1.path("/etc/etcd").exists());
 }
+
+#[test]
+fn what_the_backup_lacks_is_named_and_can_be_supplied() {
+    let cluster = discovered(Layout::Script);
+    let hosts = &cluster.hosts;
+    let script = format!(
+        "echo ETCD_AUTH_TOKEN=jwt,priv-key={TOKEN_KEY},sign-method=HS256 >>/etc/etcd/etcd.env; \
+         rm -f {}",
+        key_of(PEER_CA)
+    );
+    for name in NAMES {
+        shell(hosts.host(name), &script);
+    }
+    back_up(&cluster);
+    lose_everything(&cluster);
+    for name in NAMES {
+        let refused = etcdha(hosts, 3, RESTORE);
+        assert_has(&refused, &format!("{name}:{TOKEN_KEY}"));
+        assert_has(&refused, "put your own copy");
+        hosts
+            .host(name)
+            .write(TOKEN_KEY, "only for this test")
+            .unwrap();
+    }
+    let plan = etcdha(hosts, 0, &RESTORE.replace("--yes", "--dry-run"));
+    assert_has(&plan, "CA for peers, and the backup lacks its key");
+    comes_back(&cluster);
+}

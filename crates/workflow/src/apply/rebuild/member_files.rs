@@ -6,8 +6,9 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::stat;
+use etcdha_host::{HostPath, stat};
 use etcdha_inventory::EtcdSetup;
+use etcdha_manifest::etcd_release::settings_of;
 use etcdha_manifest::member_lists::with_extra_args;
 use etcdha_manifest::{EtcdSettings, files_in_flag};
 use etcdha_model::{ClusterSpec, ExtraArg, MemberSpec, RefusalId, Topology};
@@ -67,13 +68,6 @@ pub(super) fn declare(
     Ok(notes)
 }
 
-fn settings_of(arguments: &[ExtraArg]) -> EtcdSettings {
-    let pairs = arguments
-        .iter()
-        .map(|it| (it.name.clone(), it.value.clone()));
-    pairs.collect()
-}
-
 /// Plans the files that `etcd.extraArgs` names, for each member.
 ///
 /// # Errors
@@ -86,9 +80,13 @@ pub(super) fn plan(spec: &Cluster, backup: &OpenedFiles) -> Result<Vec<Step>, Ob
         let paths: Vec<_> = files.iter().map(|file| file.path.clone()).collect();
         if index == 0
             && let Some(path) = settings_of(&spec.etcd.extra_args).get(EtcdSetup::PEER_CA_FLAG)
-            && let Some(key) = backup.peer_ca_key()
+            && paths.contains(&path.into())
         {
-            files.push(to_put(&key_beside(Path::new(path)), 0o600, key));
+            let path = key_beside(Path::new(path));
+            match backup.peer_ca_key() {
+                Some(key) => files.push(to_put(&path, 0o600, key)),
+                None => ensure_supplied(EtcdSetup::PEER_CA_FLAG, &node.path(path))?,
+            }
         }
         steps.extend(put(&node, files, |_| {
             "the files that etcd's flags name".to_owned()
@@ -117,19 +115,23 @@ fn saved_for(
             if issued.contains(&path) || files.iter().any(|file| file.path == path) {
                 continue;
             }
-            let on_host = spec.node(member).path(&path);
             match origin.and_then(|origin| backup.of(origin).find(|file| file.path == path)) {
                 Some(file) => files.push(to_put(&path, file.mode, file.contents)),
-                None if stat::has_content(&on_host)? => {}
-                None => {
-                    let what = format!("etcd's --{name} needs {on_host}, which the backup lacks");
-                    let fix = "put your own copy there, or name another backup";
-                    return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
-                }
+                None => ensure_supplied(name, &spec.node(member).path(&path))?,
             }
         }
     }
     Ok(files)
+}
+
+/// Refuses unless the operator has put a file in place that the backup lacks.
+fn ensure_supplied(flag: &str, path: &HostPath) -> Result<(), ObserveError> {
+    if stat::has_content(path)? {
+        return Ok(());
+    }
+    let what = format!("--{flag} in etcd.extraArgs needs {path}, which the backup lacks");
+    let fix = "put your own copy there, or name another backup";
+    Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into())
 }
 
 /// Returns the files that a member gets with its certificates.

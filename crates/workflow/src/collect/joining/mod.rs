@@ -126,6 +126,7 @@ async fn hosts(
     let model = inherit::model(spec, running)?;
     let shared = running
         .first()
+        .filter(|_| !new.is_empty())
         .map(|peer| shared_files::of_member(spec, peer));
     let shared = shared.transpose()?.unwrap_or_default();
     let ports = join_all(new.iter().map(|member| ports(spec, member))).await;
