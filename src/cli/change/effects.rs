@@ -249,7 +249,10 @@ fn warnings(plan: &Plan) -> Vec<String> {
         let warning = general.replace(NAMES, first);
         Some(match others {
             [] => warning,
-            _ => format!("{warning} The same holds for {}.", some_names(others)),
+            _ => {
+                let warning = warning.trim_end_matches('.');
+                format!("{warning}. The same holds for {}.", some_names(others))
+            }
         })
     };
     groups.0.iter().filter_map(sentence).collect()
