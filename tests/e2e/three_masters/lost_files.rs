@@ -21,7 +21,9 @@ fn documented(index: usize) -> String {
 
 fn restore(masters: &Masters, command: &str) -> Value {
     let arguments = [words(command), vec!["--yes", "-o", "json"]].concat();
-    let result = json(&masters.run_expecting(0, &arguments).stdout);
+    let output = masters.run_expecting(0, &arguments);
+    assert!(!output.stderr.contains("another run"), "{output:?}");
+    let result = json(&output.stdout);
     assert_eq!(result["kind"], "FileRestoreResult", "{result}");
     result
 }

@@ -10,7 +10,7 @@ mod scope;
 mod unfinished;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Mutex, Once, OnceLock};
 use std::time::Duration;
 
 pub use active::ActiveRun;
@@ -52,6 +52,8 @@ pub struct Run {
     unfinished: OnceLock<Option<Unfinished>>,
     /// The `command` of the plan that was checked last.
     planned: Mutex<Option<String>>,
+    /// A second attempt to close the continued run would take the first for another run's change.
+    closing: Once,
 }
 
 /// Why a run did not begin or did not finish.
@@ -103,6 +105,7 @@ impl Run {
             cluster: OnceLock::new(),
             unfinished: OnceLock::new(),
             planned: Mutex::default(),
+            closing: Once::new(),
         }
     }
 
@@ -335,8 +338,12 @@ impl Run {
     }
 
     /// Call it when a command that changes something has succeeded, also with nothing to do. That
-    /// ends the unfinished run which it has continued.
+    /// ends the unfinished run which it has continued. Further calls do nothing.
     pub fn succeeded(&self) {
+        self.closing.call_once(|| self.close_continued());
+    }
+
+    fn close_continued(&self) {
         let continued = self.unfinished().filter(|it| self.continues(&it.receipt));
         if let Some(unfinished) = continued
             && let Err(error) = self.close(unfinished, RunResult::Continued)
