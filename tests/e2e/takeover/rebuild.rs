@@ -165,6 +165,8 @@ fn a_backup_with_a_wrong_key_is_refused_before_any_change() {
     lose_everything(&cluster);
     assert_has(&etcdha(&cluster.hosts, 3, RESTORE), "[backup-incomplete]");
     assert!(!e1.path("/etc/etcd").exists());
+    let advised = "snapshot verify backups/ --identity backup.key";
+    assert_has(&etcdha(&cluster.hosts, 5, advised), "does not belong");
 }
 
 #[test]

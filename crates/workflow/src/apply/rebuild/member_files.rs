@@ -1,8 +1,8 @@
 //! Gives the new members the files that the old ones shared: revocation lists, the keys for tokens,
 //! and a separate CA for peers.
 //!
-//! Invariant: the new members accept no certificate that the old ones rejected, unless the plan
-//! warns of that.
+//! The files are those of one member, and are as old as the archive. So a certificate that was
+//! revoked later is accepted again, even if a continuous backup restores a later moment.
 
 use std::path::{Path, PathBuf};
 

@@ -115,7 +115,7 @@ enum Course {
 
 fn incomplete(missing: &str) -> Refusal {
     let what = format!("the backup lacks {missing}");
-    let fix = "restore from another one; etcdha snapshot list shows which are complete";
+    let fix = "name another backup; to check it: etcdha snapshot verify BACKUP --identity FILE";
     Refusal::new(RefusalId::BackupIncomplete, what, fix)
 }
 
