@@ -98,7 +98,8 @@ pub fn with_binary(text: &str, path: &str) -> Option<String> {
     )
 }
 
-/// Returns the cluster file with this list as its `etcd.extraArgs`.
+/// Returns the cluster file with these settings in its `etcd.extraArgs`. In a list with dashes, the
+/// entries that stay are left as they are.
 pub fn with_extra_args(text: &str, settings: &EtcdSettings) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
     let item = |(name, value): (&String, &String)| {
@@ -121,6 +122,17 @@ pub fn with_extra_args(text: &str, settings: &EtcdSettings) -> Option<String> {
         );
     };
     let list = unshared(&tree, etcd?, "extraArgs")?;
+    if !items.is_empty() && !tree.items(list).is_empty() && !tree.is_flow(list) {
+        let mut lacking = settings.clone();
+        let mut stays = |entry: NodeId| {
+            let field = |name| Some(tree.key(tree.get(entry, name)?.value));
+            let (name, value) = field("name").zip(field("value"))?;
+            lacking.get(name).filter(|wanted| *wanted == value)?;
+            lacking.remove(name)
+        };
+        let kept = Vec::from_iter(tree.items(list).iter().map(|it| stays(*it).is_some()));
+        return with_items(&tree, list, &kept, lacking.iter().map(item));
+    }
     let new = if items.is_empty() || tree.is_flow(list) {
         format!(": [{}]", items.join(", "))
     } else {
@@ -303,7 +315,7 @@ fn prepended(tree: &Tree, mapping: NodeId, entry: &str) -> Option<String> {
 /// Gives a list new items and keeps its comments, or returns `None` if that is not possible.
 fn with_list(tree: &Tree, mapping: NodeId, name: &str, items: &[String]) -> Option<String> {
     let (text, list) = (tree.text(), unshared(tree, mapping, name)?);
-    let Some(last) = tree.items(list).last().filter(|_| !tree.is_flow(list)) else {
+    if tree.items(list).is_empty() || tree.is_flow(list) {
         let mut span = tree.node(list).span.clone();
         let mut new = flow(tree, items);
         if span.is_empty() {
@@ -313,16 +325,29 @@ fn with_list(tree: &Tree, mapping: NodeId, name: &str, items: &[String]) -> Opti
         }
         let has_comment = text.get(span.clone())?.contains('#');
         return replaced(tree, span, &new).filter(|_| !has_comment);
-    };
-    let (mut wanted, mut out, mut copied) = (items.iter().peekable(), String::new(), 0);
-    let mut indent = 0;
-    for item in tree.items(list) {
-        let span = tree.node(*item).span.clone();
+    }
+    let mut wanted = items.iter().peekable();
+    let stays = |item: &NodeId| wanted.next_if(|it| *it == tree.key(*item)).is_some();
+    let kept = Vec::from_iter(tree.items(list).iter().map(stays));
+    with_items(tree, list, &kept, wanted.map(|it| word(tree, it)))
+}
+
+/// Removes the items of a list with dashes that are not `kept`, and appends others. The comments
+/// before and after an item stay.
+fn with_items(
+    tree: &Tree,
+    list: NodeId,
+    kept: &[bool],
+    added: impl Iterator<Item = String>,
+) -> Option<String> {
+    let (text, mut out, mut copied, mut indent) = (tree.text(), String::new(), 0, 0);
+    for (item, is_kept) in tree.items(list).iter().zip(kept) {
+        let span = tree.node(*item).span.start..content_end(tree, *item);
         let before = text.get(..span.start)?.trim_end_matches(' ');
         let dash = before.strip_suffix('-')?;
         let line = dash.trim_end_matches(' ');
         indent = dash.len() - line.len();
-        if wanted.next_if(|it| *it == tree.key(*item)).is_some() {
+        if *is_kept {
             continue;
         }
         let end = line_end(tree, span.end);
@@ -335,9 +360,9 @@ fn with_list(tree: &Tree, mapping: NodeId, name: &str, items: &[String]) -> Opti
         out.extend([text.get(copied..kept.len())?, comment]);
         copied = end;
     }
-    let end = line_end(tree, tree.node(*last).span.end);
+    let end = line_end(tree, content_end(tree, list));
     out += text.get(copied..end)?;
-    out.extend(wanted.map(|it| format!("{}- {}", new_line(tree, indent), word(tree, it))));
+    out.extend(added.map(|it| format!("{}- {it}", new_line(tree, indent))));
     Some(out + text.get(end..)?)
 }
 
@@ -407,6 +432,19 @@ fn replaced(tree: &Tree, range: Range<usize>, new: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_flags_that_stay_keep_their_form_and_their_comments() {
+        let stays =
+            "etcd:\n  extraArgs:\n  # The disks are slow.\n  - name: a\n    value: '1' # ms\n";
+        let text =
+            format!("{stays}  - name: b\n    value: old\n  - {{name: c, value: x}}\nname: n\n");
+        let settings = [("a", "1"), ("b", "new")].map(|(name, value)| (name.into(), value.into()));
+        assert_eq!(
+            with_extra_args(&text, &settings.into()).unwrap(),
+            format!("{stays}  - {{name: b, value: \"new\"}}\nname: n\n")
+        );
+    }
 
     #[test]
     fn only_the_endpoints_change() {
