@@ -179,6 +179,23 @@ impl EtcdSetup {
             .collect()
     }
 
+    /// Its flags for shared files that a member would lack if it were set up from the cluster file.
+    pub fn undeclared_shared_flags(&self, spec: &ClusterSpec) -> Vec<&'static str> {
+        let is_undeclared = |flag: &&str| {
+            let value = self.value(flag).unwrap_or_default();
+            !files_in_flag(flag, value).is_empty()
+                && spec.etcd.extra_args.iter().all(|it| it.name != *flag)
+        };
+        Vec::from_iter(SHARED_FILE_FLAGS.into_iter().filter(is_undeclared))
+    }
+
+    /// The revocation lists among [`Self::shared_files`].
+    pub fn revocation_lists(&self) -> impl Iterator<Item = &Path> {
+        let flags = self.shared_settings.iter();
+        let lists = flags.filter(|(flag, _)| flag.ends_with("-crl-file"));
+        lists.map(|(_, path)| Path::new(path))
+    }
+
     /// Its data directory. If its files name none, the cluster file's is the most likely one.
     pub fn data_dir<'a>(&'a self, spec: &'a ClusterSpec, node: &NodeName) -> &'a Path {
         self.file("data-dir").unwrap_or(spec.data_dir(node))

@@ -70,9 +70,8 @@ pub fn files_in_flag<'a>(name: &str, value: &'a str) -> Vec<&'a str> {
         return Vec::from_iter((names_a_file(name) && !value.is_empty()).then_some(value));
     }
     let options = value.split(',').filter_map(|option| option.split_once('='));
-    let keys = options.filter(|(option, path)| {
-        matches!(*option, "pub-key" | "priv-key") && path.starts_with('/')
-    });
+    let keys = options
+        .filter(|(option, path)| matches!(*option, "pub-key" | "priv-key") && !path.is_empty());
     keys.map(|(_, path)| path).collect()
 }
 

@@ -118,6 +118,41 @@ async fn a_host_that_can_not_take_a_member_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pod_joins_only_with_the_key_for_tokens_that_the_members_have() {
+    let cluster = Cluster::single(EtcdRelease::V3_5).await;
+    let (m1, m2) = (cluster.host("m1"), cluster.host("m2"));
+    let key = "/etc/kubernetes/pki/etcd/token";
+    let token = format!("jwt,priv-key={key},sign-method=HS256");
+    m1.write(key, "only for this test").unwrap();
+    let pod = manifest::kubeadm_etcd(m1, EtcdRelease::V3_5);
+    let pod = pod.replace(
+        "    - etcd\n",
+        &format!("    - etcd\n    - --auth-token={token}\n"),
+    );
+    m1.write_manifest("etcd.yaml", &pod).unwrap();
+    let is_restarted = || {
+        let status = cluster.run(&["status"]);
+        let is_noticed = status.stdout.contains("it has --auth-token");
+        status.status.success() && is_noticed && !status.stdout.contains("has not restarted")
+    };
+    wait::until_true("the new flag", TIMEOUT, is_restarted).unwrap();
+
+    let entry = format!("{{name: auth-token, value: \"{token}\"}}");
+    let output = refuses(&cluster, "manifest-impossible", &GROW).stderr;
+    assert!(output.contains(&entry), "{output}");
+    let file = cluster.file(EtcdRelease::V3_5, "");
+    cluster.write_file(&file.replace("etcd:\n", &format!("etcd:\n  extraArgs: [{entry}]\n")));
+    m2.write(key, "an older key").unwrap();
+    refuses(&cluster, "shared-file-differs", &GROW);
+    fs::remove_file(m2.path(key)).unwrap();
+    cluster.run_expecting(0, &GROW);
+    cluster.wait_healthy();
+    for host in [m2, cluster.host("m3")] {
+        assert_eq!(fs::read(host.path(key)).unwrap(), b"only for this test");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_host_with_a_wrong_clock_is_refused() {
     let cluster = cluster().await.by_ssh();
     cluster.host("m3").skew_clock(-3600).unwrap();

@@ -54,6 +54,7 @@ fn certificate_directories(flags: &FlagSet) -> BTreeSet<PathBuf> {
         .iter()
         .flat_map(|(name, value)| files_in_flag(name, value));
     files
+        .filter(|path| path.starts_with('/'))
         .filter_map(|path| Path::new(path).parent().map(Path::to_owned))
         .collect()
 }

@@ -95,5 +95,10 @@ fn differences(spec: &ClusterSpec, member: &MemberSpec, setup: &EtcdSetup) -> Ve
         .filter(|_| !setup.settings.is_empty());
     let lacking = extra.filter(|argument| !setup.settings.contains_key(&argument.name));
     found.extend(lacking.map(|argument| format!("it lacks --{}", argument.name)));
+    // A new service inherits the flags of a running one, but a new pod does not.
+    if setup.unit.is_none() {
+        let undeclared = setup.undeclared_shared_flags(spec).into_iter();
+        found.extend(undeclared.map(|flag| format!("it has --{flag}, which etcd.extraArgs lacks")));
+    }
     found
 }

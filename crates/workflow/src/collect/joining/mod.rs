@@ -17,7 +17,7 @@ use etcdha_host::node::Node;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{Hosts, http, parallel_map, probe, stat, systemd};
 use etcdha_inventory::joining::{
-    CaFileState, ConsistencyError, Joining, JoiningHost, JoiningService, PortState, SharedFile,
+    CaFileState, ConsistencyError, Joining, JoiningHost, JoiningService, PortState,
 };
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{CaCopy, Inventory, MANIFEST_DIR, PairState, PeerCa};
@@ -30,6 +30,7 @@ use etcdha_planner::member_files::{ca_in, etcd_manifest, pair_in, supervisor_fil
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
+use self::shared_files::SharedFiles;
 use crate::certs::issuing::load_templates;
 use crate::certs::names_in_use::own_subject;
 use crate::certs::on_host::{PairCriteria, check_pair};
@@ -127,12 +128,20 @@ async fn hosts(
     let shared = running
         .first()
         .filter(|_| !new.is_empty())
-        .map(|peer| shared_files::of_member(spec, peer));
-    let shared = shared.transpose()?.unwrap_or_default();
+        .map(|peer| SharedFiles::of_member(spec, peer));
+    let shared = shared.transpose()?.flatten();
     let ports = join_all(new.iter().map(|member| ports(spec, member))).await;
     let targets = parallel_map(new.iter().zip(ports), |(member, ports)| {
         let service = service(spec, member, model.as_ref())?;
-        target(request, member, standard, peer_ca, ports, service, &shared)
+        target(
+            request,
+            member,
+            standard,
+            peer_ca,
+            ports,
+            service,
+            shared.as_ref(),
+        )
     });
     targets.into_iter().collect()
 }
@@ -213,7 +222,7 @@ fn target(
     peer_ca: Option<&PeerCa>,
     ports: Vec<(u16, PortState)>,
     service: Option<JoiningService>,
-    shared: &[SharedFile],
+    shared: Option<&SharedFiles>,
 ) -> Result<JoiningHost, ObserveError> {
     let spec = &request.spec;
     let node = spec.node(member);
@@ -243,6 +252,9 @@ fn target(
     let inherited = service
         .as_ref()
         .and_then(|inherited| inherited.inherited.as_ref());
+    if let Some(shared) = shared.filter(|_| inherited.is_none()) {
+        shared.ensure_declared(&member.name)?;
+    }
     let data_path = inherited
         .map_or(spec.data_dir(&member.name), |inherited| &inherited.data_dir)
         .to_owned();
@@ -262,7 +274,7 @@ fn target(
         certificates,
         subjects,
         ca_file: ca_file(&node, request, standard.trusted)?,
-        shared_files: shared_files::due_on(&node, shared)?,
+        shared_files: shared.map_or(Ok(Vec::new()), |shared| shared.due_on(&node))?,
         peer_ca_file: match peer_ca {
             Some(ca) => peer_ca::installation(ca, &node)??,
             None => None,
