@@ -6,6 +6,6 @@ pub(crate) fn run(bytes: &[u8]) {
     if let Ok(saved) = SavedFiles::parse(bytes) {
         let mut files = saved.hosts.values().flat_map(|host| &host.files);
         assert!(files.all(|file| is_plain_path(&file.path)));
-        let _ = (saved.missing(&[]), saved.signers(), saved.to_tar());
+        let _ = (saved.recorded(&[]), saved.to_tar());
     }
 }

@@ -65,11 +65,7 @@ impl Verdict {
         match may_have_files.then(open).transpose().map(Option::flatten) {
             Ok(Some(opened)) => {
                 checked = check_pairs(&opened);
-                files.get_or_insert_with(|| RecordedFiles {
-                    signers: opened.saved.signers(),
-                    missing: opened.saved.missing(&[]),
-                    ..RecordedFiles::default()
-                });
+                files.get_or_insert_with(|| opened.saved.recorded(&[]));
             }
             Ok(None) => {}
             Err(failed) if failed.error.exit_code() == ExitCode::Interrupted => {

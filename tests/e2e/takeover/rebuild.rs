@@ -1,11 +1,14 @@
 //! An etcd without Kubernetes that another installer has set up comes back on bare hosts.
 
 use std::fs;
+use std::process::Command;
+
+use etcdha_testbed::{run, wait};
 
 use super::fixture::{Installed, NAMES, assert_has, etcdha, shell};
 use super::layouts::{Layout, PEER_CA, SEPARATE_LOG, UNIT, key_of};
 use crate::guide::words;
-use crate::support::json;
+use crate::support::{TIMEOUT, json};
 
 const RESTORE: &str = "restore backups/ --identity backup.key --yes";
 const REVOKED: &str = "/etc/etcd/shared/ca.crl";
@@ -17,19 +20,50 @@ fn discovered(layout: Layout) -> Installed {
     cluster
 }
 
+/// Makes `backup.key`, and returns its recipient.
+fn recipient(cluster: &Installed) -> String {
+    let key = etcdha(&cluster.hosts, 0, "snapshot keygen backup.key -o json");
+    json(&key)["recipient"].as_str().unwrap().to_owned()
+}
+
 fn back_up(cluster: &Installed) {
-    let hosts = &cluster.hosts;
-    let key = json(
-        &hosts
-            .run_expecting(0, &words("snapshot keygen backup.key -o json"))
-            .stdout,
-    );
-    let recipient = key["recipient"].as_str().unwrap();
-    etcdha(
-        hosts,
-        0,
-        &format!("snapshot save backups/ --recipient {recipient}"),
-    );
+    let save = format!("snapshot save backups/ --recipient {}", recipient(cluster));
+    etcdha(&cluster.hosts, 0, &save);
+}
+
+/// Revokes the certificate that a member has as a client, and gives all members the new list.
+fn revoke_client(cluster: &Installed, name: &str) {
+    let (hosts, e1) = (&cluster.hosts, cluster.hosts.host("e1"));
+    let [.., client] = cluster.layout.certificates(hosts.host(name)).unwrap();
+    let read = |path: &str| fs::read_to_string(hosts.host(name).path(path)).unwrap();
+    e1.write("/root/stolen.crt", &read(&client)).unwrap();
+    e1.write("/root/stolen.key", &read(&key_of(&client)))
+        .unwrap();
+    hosts
+        .operator()
+        .write("stolen.crt", &read(&client))
+        .unwrap();
+    etcdha(hosts, 0, &format!("certs renew {name} --new-key --yes"));
+    etcdha(hosts, 0, "certs revoke stolen.crt --yes");
+    for host in NAMES.map(|name| hosts.host(name)) {
+        shell(host, "mkdir -p /etc/etcd/shared");
+        fs::copy(e1.path("/etc/etcd/pki/ca.crl"), host.path(REVOKED)).unwrap();
+    }
+}
+
+/// Asserts that every member rejects the certificate that was revoked last.
+fn assert_revoked(cluster: &Installed) {
+    let e1 = cluster.hosts.host("e1");
+    let [ca, ..] = cluster.layout.certificates(e1).unwrap();
+    for host in NAMES.map(|name| cluster.hosts.host(name)) {
+        let with_stolen_key = format!(
+            "/usr/local/bin/etcdctl get word --command-timeout=2s --endpoints=https://{}:2379 \
+             --cacert={ca} --cert=/root/stolen.crt --key=/root/stolen.key",
+            host.address()
+        );
+        e1.check(&words(&with_stolen_key)).unwrap_err();
+        shell(host, "journalctl -u etcd | grep revoked");
+    }
 }
 
 /// Leaves only what is installed with etcd, and deletes the cluster file.
@@ -102,23 +136,11 @@ fn of_a_configuration_file() {
 #[test]
 fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
     let cluster = discovered(Layout::Script);
-    let (hosts, e1) = (&cluster.hosts, cluster.hosts.host("e1"));
-    let [ca, .., client] = cluster.layout.certificates(e1).unwrap();
-    shell(
-        e1,
-        &format!(
-            "cp {client} /root/stolen.crt; cp {} /root/stolen.key",
-            key_of(&client)
-        ),
-    );
-    let stolen = fs::read_to_string(e1.path(&client)).unwrap();
-    hosts.operator().write("stolen.crt", &stolen).unwrap();
-    etcdha(hosts, 0, "certs renew e1 --new-key --yes");
-    etcdha(hosts, 0, "certs revoke stolen.crt --yes");
+    let hosts = &cluster.hosts;
+    revoke_client(&cluster, "e1");
     // The cluster file does not know these flags.
     for host in NAMES.map(|name| hosts.host(name)) {
         host.write(TOKEN_KEY, "only for this test").unwrap();
-        fs::copy(e1.path("/etc/etcd/pki/ca.crl"), host.path(REVOKED)).unwrap();
         let script = format!(
             "chmod 600 {TOKEN_KEY}; printf '%s\\n' ETCD_CLIENT_CRL_FILE={REVOKED} \
              ETCD_AUTH_TOKEN=jwt,priv-key={TOKEN_KEY},sign-method=HS256 >>/etc/etcd/etcd.env; \
@@ -135,6 +157,9 @@ fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
 
     // A member that joins later needs the same files.
     cluster.lose_data("e3");
+    hosts.host("e3").write(REVOKED, "an older list").unwrap();
+    let refused = etcdha(hosts, 3, "member replace e3 --yes");
+    assert_has(&refused, &format!("e3 has another {REVOKED} than e1"));
     shell(hosts.host("e3"), "rm -r /etc/etcd/shared");
     etcdha(hosts, 0, "member replace e3 --yes");
     for name in NAMES {
@@ -146,14 +171,57 @@ fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
             .stdout;
         assert_has(&variables, &format!("PEER_TRUSTED_CA_FILE={PEER_CA}"));
         assert_has(&variables, TOKEN_KEY);
-        let with_stolen_key = format!(
-            "/usr/local/bin/etcdctl get word --command-timeout=2s --endpoints=https://{}:2379 \
-             --cacert={ca} --cert=/root/stolen.crt --key=/root/stolen.key",
-            host.address()
-        );
-        e1.check(&words(&with_stolen_key)).unwrap_err();
     }
-    shell(e1, "journalctl -u etcd | grep revoked");
+    assert_revoked(&cluster);
+
+    // The backup is outdated by the next revocation, and by another CA for peers.
+    assert_has(&etcdha(hosts, 0, "snapshot list backups/"), "would survive");
+    revoke_client(&cluster, "e2");
+    etcdha(hosts, 0, "certs rotate-ca --peers --yes");
+    let verdict = etcdha(hosts, 0, "snapshot list backups/");
+    assert_has(&verdict, &format!("its revocation list {REVOKED} is not"));
+    assert_has(&verdict, "its etcd CA for peers is not");
+}
+
+#[test]
+fn a_continuous_backup_has_the_latest_revocation() {
+    let cluster = discovered(Layout::Script);
+    let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
+    revoke_client(&cluster, "e1");
+    let script =
+        format!("echo ETCD_CLIENT_CRL_FILE={REVOKED} >>/etc/etcd/etcd.env; systemctl restart etcd");
+    NAMES
+        .iter()
+        .for_each(|name| shell(hosts.host(name), &script));
+    let install = format!(
+        "snapshot schedule install /var/backups/etcd --every 6h --continuous --recipient {} --yes",
+        recipient(&cluster)
+    );
+    etcdha(hosts, 0, &install);
+    let wait_for_snapshot_after = |what: &str| {
+        let log = || {
+            e2.check(&words("journalctl -u etcdha-follow"))
+                .unwrap()
+                .stdout
+        };
+        let is_saved = || {
+            log()
+                .split_once(what)
+                .is_some_and(|(_, it)| it.contains("is saved"))
+        };
+        wait::until_true("a snapshot", TIMEOUT * 2, is_saved).unwrap();
+    };
+    wait_for_snapshot_after("");
+    revoke_client(&cluster, "e3");
+    wait_for_snapshot_after(REVOKED);
+
+    // Only e1 has the keys of the CAs, so those in this backup are the ones that the job carries.
+    let (saved, copy) = (e2.path("/var/backups/etcd"), hosts.file("backups"));
+    run(Command::new("cp").arg("-r").args([&saved, &copy])).unwrap();
+    run(Command::new("chmod").args(["-R", "a+rX"]).arg(copy)).unwrap();
+    lose_everything(&cluster);
+    comes_back(&cluster);
+    assert_revoked(&cluster);
 }
 
 #[test]
@@ -175,7 +243,7 @@ fn what_the_backup_lacks_is_named_and_can_be_supplied() {
     let hosts = &cluster.hosts;
     let script = format!(
         "echo ETCD_AUTH_TOKEN=jwt,priv-key={TOKEN_KEY},sign-method=HS256 >>/etc/etcd/etcd.env; \
-         rm -f {}",
+         mkdir /etc/etcd/shared; touch {TOKEN_KEY}; rm -f {}",
         key_of(PEER_CA)
     );
     for name in NAMES {

@@ -6,6 +6,7 @@
 //! Invariant: the index holds nothing secret, and nothing from which a secret could be guessed.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::{Component, Path, PathBuf};
@@ -95,11 +96,72 @@ pub struct SavedHost {
     /// The key of a separate CA for etcd's peers, if it is among the files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_ca_key: Option<PathBuf>,
-    /// What a restore needs of this host, and could not be saved.
+    /// True if the cluster file names such a CA, so that a rebuild can't do without its key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub declares_peer_ca: bool,
+    /// The SHA-256 of each revocation list that its etcd member reads.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub revocation_lists: BTreeMap<PathBuf, String>,
+    /// The files that a restore would put back, and that could not be saved.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_files: Vec<MissingFile>,
+    /// What else a restore needs of this host, and could not be saved.
     pub missing: Vec<String>,
 }
 
+/// A file that could not be saved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissingFile {
+    pub path: PathBuf,
+    /// The reason, unless the file was gone or empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
+
+/// Something that a rebuild needs, and that an archive does not have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Missing {
+    /// A file of this kind of host.
+    File(Origin, MissingFile),
+    /// The key of the CA for peers that the cluster file names.
+    PeerCaKey,
+    /// Anything else, in words.
+    Other(String),
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(_, MissingFile { path, why: None }) => path.display().fmt(f),
+            Self::File(
+                _,
+                MissingFile {
+                    path,
+                    why: Some(why),
+                },
+            ) => {
+                write!(f, "{} ({why})", path.display())
+            }
+            Self::PeerCaKey => f.write_str("the key of etcd's CA for peers"),
+            Self::Other(what) => f.write_str(what),
+        }
+    }
+}
+
 impl SavedHost {
+    /// Identifies what decides whom the cluster trusts: its signers and its revocation lists. A
+    /// backup is outdated when one of them has changed.
+    pub fn trust(&self) -> BTreeMap<String, String> {
+        let lists = self.revocation_lists.iter();
+        let lists = lists.map(|(path, digest)| {
+            (
+                format!("revocation list {}", path.display()),
+                digest.clone(),
+            )
+        });
+        self.signers.clone().into_iter().chain(lists).collect()
+    }
+
     pub fn file(&self, path: impl AsRef<Path>) -> Option<&SavedFile> {
         self.files.iter().find(|file| file.path == path.as_ref())
     }
@@ -132,7 +194,7 @@ pub struct RecordedFiles {
     pub sha256: String,
     /// The number of files in it.
     pub count: usize,
-    /// See [`SavedHost::signers`].
+    /// See [`SavedHost::trust`].
     pub signers: BTreeMap<String, String>,
     /// What a restore would lack. It is empty if the backup is complete.
     pub missing: Vec<String>,
@@ -163,6 +225,9 @@ impl SavedFiles {
     /// The name of etcd's CA among the signers.
     pub const ETCD_SIGNER: &str = "etcd CA";
 
+    /// The name of a separate CA for etcd's peers among the signers.
+    pub const PEER_SIGNER: &str = "etcd CA for peers";
+
     pub fn host(&self, origin: Origin) -> Option<&SavedHost> {
         self.hosts.get(&origin)
     }
@@ -184,33 +249,57 @@ impl SavedFiles {
         self.host(Origin::Operator)?.file(Self::CLUSTER_FILE)
     }
 
-    /// The signers of all hosts.
-    pub fn signers(&self) -> BTreeMap<String, String> {
-        let hosts = self.hosts.values();
-        hosts.flat_map(|host| host.signers.clone()).collect()
+    /// Combines [`SavedHost::trust`] of all hosts.
+    pub fn trust(&self) -> BTreeMap<String, String> {
+        self.hosts.values().flat_map(SavedHost::trust).collect()
     }
 
     /// Lists what a rebuild would lack, apart from the cluster file, which the operator may have.
     /// `encryption_keys` are those that the snapshot's values name.
-    pub fn missing(&self, encryption_keys: &[String]) -> Vec<String> {
-        let hosts = self.hosts.values();
-        let mut missing: Vec<_> = hosts.flat_map(|host| host.missing.clone()).collect();
+    pub fn missing(&self, encryption_keys: &[String]) -> Vec<Missing> {
+        let mut missing = Vec::new();
+        for (origin, host) in &self.hosts {
+            let files = host.missing_files.iter().cloned();
+            missing.extend(files.map(|file| Missing::File(*origin, file)));
+            missing.extend(host.missing.iter().cloned().map(Missing::Other));
+        }
+        let mut add = |what: &str| missing.push(Missing::Other(what.to_owned()));
         match self.host(Origin::Master) {
             Some(master) => {
-                let keys = encryption_keys.iter();
-                let lacking = keys.filter(|key| !master.encryption_keys.contains(key));
-                missing.extend(lacking.map(|key| format!("the encryption key {key}")));
+                for key in encryption_keys {
+                    if !master.encryption_keys.contains(key) {
+                        add(&format!("the encryption key {key}"));
+                    }
+                }
             }
-            None if self.has_masters => missing.push("the files of a master".to_owned()),
-            None if self.host(Origin::Etcd).is_none() => {
-                missing.push("the files of an etcd member".to_owned());
-            }
+            None if self.has_masters => add("the files of a master"),
+            None if self.host(Origin::Etcd).is_none() => add("the files of an etcd member"),
             None => {}
         }
-        if self.hosts.values().any(|host| host.uses_tls) && self.etcd_ca_holder().is_none() {
-            missing.push("the key of etcd's CA".to_owned());
+        let any = |has: fn(&SavedHost) -> bool| self.hosts.values().any(has);
+        if any(|host| host.uses_tls) && self.etcd_ca_holder().is_none() {
+            add("the key of etcd's CA");
+        }
+        if any(|host| host.declares_peer_ca) && !any(|host| host.peer_ca_key.is_some()) {
+            missing.push(Missing::PeerCaKey);
         }
         missing
+    }
+
+    /// Returns what a snapshot's record says of these files, apart from the archive's size and
+    /// digest. `encryption_keys` are as for [`Self::missing`].
+    pub fn recorded(&self, encryption_keys: &[String]) -> RecordedFiles {
+        let missing = self.missing(encryption_keys);
+        let mut missing = Vec::from_iter(missing.iter().map(ToString::to_string));
+        if self.cluster_file().is_none() {
+            missing.push("the cluster file".to_owned());
+        }
+        RecordedFiles {
+            count: self.hosts.values().map(|host| host.files.len()).sum(),
+            signers: self.trust(),
+            missing,
+            ..RecordedFiles::default()
+        }
     }
 
     /// Writes the archive.
@@ -341,11 +430,25 @@ mod tests {
             host.uses_tls = true;
         }
         assert_eq!(
-            files.missing(&["aescbc:v1:old".into()]),
-            ["the encryption key aescbc:v1:old", "the key of etcd's CA"]
+            files.recorded(&["aescbc:v1:old".into()]).missing,
+            [
+                "the encryption key aescbc:v1:old",
+                "the key of etcd's CA",
+                "the cluster file"
+            ]
         );
         files.hosts.clear();
-        assert_eq!(files.missing(&[]), ["the files of a master"]);
+        assert_eq!(files.recorded(&[]).missing[0], "the files of a master");
+    }
+
+    #[test]
+    fn a_declared_ca_for_peers_needs_its_key_from_any_host() {
+        let mut files = master(&[]);
+        let operator = files.hosts.entry(Origin::Operator).or_default();
+        operator.declares_peer_ca = true;
+        assert_eq!(files.missing(&[]), [Missing::PeerCaKey]);
+        files.hosts.entry(Origin::Master).or_default().peer_ca_key = Some("/peer-ca.key".into());
+        assert_eq!(files.missing(&[]), []);
     }
 
     proptest! {

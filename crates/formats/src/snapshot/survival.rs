@@ -16,8 +16,8 @@ pub struct Survival {
 }
 
 /// Judges a snapshot by the files beside it. `is_elsewhere` says whether it is stored off the
-/// cluster's hosts, if that is known. `signers` are those that the cluster uses today, and are empty if its
-/// hosts were not read.
+/// cluster's hosts, if that is known. `signers` are the signers and revocation lists that the cluster
+/// uses today, and are empty if its hosts were not read.
 pub fn survival(
     files: Option<&RecordedFiles>,
     is_elsewhere: Option<bool>,
@@ -43,6 +43,15 @@ pub fn survival(
     if !files.missing.is_empty() {
         let missing = some_of(files.missing.iter().map(String::as_str));
         verdict.problems.push(format!("it lacks {missing}"));
+    }
+    let later = signers
+        .keys()
+        .filter(|name| !files.signers.contains_key(*name));
+    let later = some_of(later.map(String::as_str));
+    // Otherwise the missing files are the likely reason, and have been named.
+    if files.missing.is_empty() && !later.is_empty() {
+        let problem = format!("it lacks the {later} that the cluster uses today");
+        verdict.problems.push(problem);
     }
     let mut unknown = Vec::new();
     for (name, saved) in &files.signers {
@@ -81,6 +90,9 @@ mod tests {
         assert_eq!(judge(Some(true), signers("a")), Survival::default());
         assert_eq!(judge(Some(false), signers("a")).problems.len(), 1);
         assert!(judge(Some(true), signers("b")).problems[0].contains("etcd CA"));
+        let mut more = signers("a");
+        more.insert("revocation list /a.crl".to_owned(), "c".to_owned());
+        assert!(judge(Some(true), more).problems[0].contains("lacks the revocation list"));
         let unknown = judge(None, BTreeMap::new());
         assert_eq!((unknown.problems.len(), unknown.unchecked.len()), (0, 2));
     }

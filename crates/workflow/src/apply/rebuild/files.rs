@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin};
+use etcdha_formats::snapshot::saved_files::{FilePurpose, Missing, Origin};
 use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
 use etcdha_inventory::MANIFEST_DIR;
@@ -27,31 +27,28 @@ pub(super) fn ensure_complete(
     backup: &OpenedFiles,
     encryption_keys: &[String],
 ) -> Result<(), ObserveError> {
-    let first_hosts = [
-        (Origin::Master, spec.control_planes().next()),
-        (Origin::Etcd, spec.etcd_members().next()),
-    ];
-    let supplier = |entry: &String| {
-        let lacks = |origin| {
-            backup
-                .saved
-                .host(origin)
-                .is_some_and(|it| it.missing.contains(entry))
-        };
-        let (_, first) = first_hosts.iter().find(|(origin, _)| lacks(*origin))?;
-        let is_path = entry.starts_with('/') && !entry.ends_with(')');
-        first.filter(|_| is_path && !is_signers_file(Path::new(entry)))
+    let first_host = |origin| match origin {
+        Origin::Master => spec.control_planes().next(),
+        Origin::Etcd => spec.etcd_members().next(),
+        Origin::Operator => None,
     };
     let (mut missing, mut to_supply) = (unusable_keys(backup), Vec::new());
     for entry in backup.saved.missing(encryption_keys) {
-        if let Some(first) = supplier(&entry) {
-            let path = spec.node(first).path(&entry);
-            if stat::has_content(&path)? {
-                continue;
+        match &entry {
+            // Whether that key is needed depends on today's cluster file: see `member_files`.
+            Missing::PeerCaKey => continue,
+            Missing::File(origin, file) if !is_signers_file(&file.path) => {
+                if let Some(first) = first_host(*origin) {
+                    let path = spec.node(first).path(&file.path);
+                    if stat::has_content(&path)? {
+                        continue;
+                    }
+                    to_supply.push(path.to_string());
+                }
             }
-            to_supply.push(path.to_string());
+            Missing::File(..) | Missing::Other(_) => {}
         }
-        missing.push(entry);
+        missing.push(entry.to_string());
     }
     if missing.is_empty() {
         return Ok(());

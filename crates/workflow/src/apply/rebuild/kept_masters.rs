@@ -24,7 +24,7 @@ pub(super) async fn check(
     backup: &OpenedFiles,
     keys: &[String],
 ) -> Result<(), ObserveError> {
-    let (spec, saved) = (&request.spec, backup.saved.signers());
+    let (spec, saved) = (&request.spec, backup.saved.trust());
     let saved_ca = saved.get(SavedFiles::ETCD_SIGNER);
     for master in spec.control_planes() {
         let (name, node) = (&master.name, spec.node(master));

@@ -1,10 +1,10 @@
 //! Gives the new members the files that the old ones shared: revocation lists, the keys for tokens,
 //! and a separate CA for peers.
 //!
-//! The files are those of one member, and are as old as the archive. So a certificate that was
-//! revoked later is accepted again, even if a continuous backup restores a later moment.
+//! The files are those of one member, and are as old as the archive.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use etcdha_host::{HostPath, stat};
 use etcdha_inventory::EtcdSetup;
@@ -33,7 +33,17 @@ pub(super) fn declare(
         .member()
         .map(|(_, host)| host.member_flags.clone())
         .unwrap_or_default();
-    added.retain(|flag, _| !declared.contains_key(flag));
+    // The new members have another working directory, so a relative path has to be replaced.
+    let is_usable = |flag: &str, value: &str| {
+        files_in_flag(flag, value)
+            .iter()
+            .all(|path| path.starts_with('/'))
+    };
+    added.retain(|flag, _| {
+        !declared
+            .get(flag)
+            .is_some_and(|value| is_usable(flag, value))
+    });
     let mut notes = Vec::new();
     if backup.peer_ca_key().is_none() && added.remove(EtcdSetup::PEER_CA_FLAG).is_some() {
         notes.push(
@@ -76,13 +86,24 @@ pub(super) fn plan(spec: &Cluster, backup: &OpenedFiles) -> Result<Vec<Step>, Ob
     let mut steps = Vec::new();
     for (index, member) in spec.etcd_members().enumerate() {
         let node = spec.node(member);
-        let mut files = saved_for(spec, member, backup)?;
-        let paths: Vec<_> = files.iter().map(|file| file.path.clone()).collect();
-        if index == 0
-            && let Some(path) = settings_of(&spec.etcd.extra_args).get(EtcdSetup::PEER_CA_FLAG)
-            && paths.contains(&path.into())
-        {
-            let path = key_beside(Path::new(path));
+        let (mut files, named) = (Vec::new(), named_files(spec, member));
+        let mut owned = Vec::new();
+        for (path, flag) in &named {
+            if let Some(file) = backup.of_member(path) {
+                files.push(to_put(path, file.mode, file.contents));
+            } else {
+                ensure_supplied(flag, &node.path(path))?;
+                // One that everybody may read can belong to the system, as its list of CAs does.
+                if stat::require(node.path(path))?.mode & 0o004 != 0 {
+                    continue;
+                }
+            }
+            owned.push(path.clone());
+        }
+        let is_peer_ca =
+            |file: &&FileToPut| named.get(&file.path) == Some(&EtcdSetup::PEER_CA_FLAG);
+        if let Some(peer_ca) = files.iter().find(is_peer_ca).filter(|_| index == 0) {
+            let path = key_beside(&peer_ca.path);
             match backup.peer_ca_key() {
                 Some(key) => files.push(to_put(&path, 0o600, key)),
                 None => ensure_supplied(EtcdSetup::PEER_CA_FLAG, &node.path(path))?,
@@ -92,36 +113,29 @@ pub(super) fn plan(spec: &Cluster, backup: &OpenedFiles) -> Result<Vec<Step>, Ob
             "the files that etcd's flags name".to_owned()
         })?);
         if spec.topology == Topology::External
-            && !paths.is_empty()
+            && !owned.is_empty()
             && let Some(account) = node.account(&spec.etcd.service.user)?
         {
-            let action = chown_to_service(spec, account, paths, Vec::new());
+            let action = chown_to_service(spec, account, owned, Vec::new());
             steps.extend(action.map(|action| Step::new(&member.name, action)));
         }
     }
     Ok(steps)
 }
 
-/// Returns the backup's copies of the files that a member needs.
-fn saved_for(
-    spec: &Cluster,
-    member: &MemberSpec,
-    backup: &OpenedFiles,
-) -> Result<Vec<FileToPut>, ObserveError> {
-    let (issued, mut files) = (issued_to(spec, member), Vec::<FileToPut>::new());
-    let origin = backup.saved.member().map(|(origin, _)| origin);
-    for ExtraArg { name, value } in &spec.etcd.extra_args {
-        for path in files_in_flag(name, value).into_iter().map(PathBuf::from) {
-            if issued.contains(&path) || files.iter().any(|file| file.path == path) {
-                continue;
-            }
-            match origin.and_then(|origin| backup.of(origin).find(|file| file.path == path)) {
-                Some(file) => files.push(to_put(&path, file.mode, file.contents)),
-                None => ensure_supplied(name, &spec.node(member).path(&path))?,
-            }
-        }
-    }
-    Ok(files)
+/// Returns the files that `etcd.extraArgs` names, each with a flag that does, except for those that
+/// a member gets with its certificates.
+fn named_files<'a>(spec: &'a ClusterSpec, member: &MemberSpec) -> BTreeMap<PathBuf, &'a str> {
+    let issued = issued_to(spec, member);
+    let named = spec
+        .etcd
+        .extra_args
+        .iter()
+        .flat_map(|ExtraArg { name, value }| {
+            let paths = files_in_flag(name, value).into_iter();
+            paths.map(|path| (PathBuf::from(path), name.as_str()))
+        });
+    named.filter(|(path, _)| !issued.contains(path)).collect()
 }
 
 /// Refuses unless the operator has put a file in place that the backup lacks.

@@ -50,7 +50,7 @@ use crate::hosts::identity;
 use crate::member::phases::MemberChange;
 use crate::run::phases::{Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
-use crate::snapshot::files::OpenedFiles;
+use crate::snapshot::files::{OpenedFiles, service_account_warning};
 use crate::snapshot::restore::{self, ObservedSnapshot};
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -215,6 +215,7 @@ fn complete_request(
             return Err(topology_differs("the backup").into());
         }
         notes.extend(files::foreign_pods(&request.backup));
+        notes.extend(service_account_warning(&request.backup));
         first_master::adopt_releases(&mut spec, old);
         cluster_file::add_lost_masters(&mut spec, former);
         let endpoint = default_endpoint(&spec, endpoint::observe_name(&spec)?);

@@ -1,5 +1,5 @@
 //! Sees to it that the location has a snapshot which the timeline continues, and that this snapshot
-//! has today's users, members and keys. The watch goes on while one is saved.
+//! has today's users, members and files. The watch goes on while one is saved.
 
 use std::time::{Duration, Instant};
 

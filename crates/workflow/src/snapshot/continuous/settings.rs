@@ -6,7 +6,7 @@ use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, Connection, Versio
 use etcdha_formats::snapshot::segments::Settings;
 use etcdha_model::EtcdVersion;
 
-use crate::snapshot::files::keys_in_use;
+use crate::snapshot::files::files_in_use;
 use crate::snapshot::save::{SaveRequest, run_blocking};
 
 pub(super) async fn read(
@@ -48,7 +48,7 @@ pub(super) async fn read(
     add("recipients", format!("{recipients:?}"));
     if !recipients.is_empty() {
         let sources = save.files.clone();
-        settings.extend(run_blocking(move || keys_in_use(&sources)).await);
+        settings.extend(run_blocking(move || files_in_use(&sources)).await);
     }
     Ok(settings)
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use etcdha_clients::etcd::MemberInfo;
 use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_formats::snapshot::saved_files::{
-    FilePurpose, Origin, SavedFile, SavedFiles, SavedHost, is_plain_path,
+    FilePurpose, MissingFile, Origin, SavedFile, SavedFiles, SavedHost, is_plain_path,
 };
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
@@ -71,7 +71,13 @@ impl Listed {
                 Ok(None) => format!("the files may have {} in all", bytes(MAX_CONTENTS)),
                 Err(FileError { source, .. }) => source.to_string(),
             };
-            self.host.missing.push(format!("{source} ({why})"));
+            match file.purpose {
+                FilePurpose::Model => self.host.missing.push(format!("{source} ({why})")),
+                FilePurpose::Shared | FilePurpose::Default => {
+                    let (path, why) = (file.path, Some(why));
+                    self.host.missing_files.push(MissingFile { path, why });
+                }
+            }
         }
         self.host
     }
@@ -104,23 +110,28 @@ pub fn collect(
     saved
 }
 
-/// Returns the signers that the cluster uses today, as far as its hosts can be read.
+/// Returns the signers and revocation lists that the cluster uses today, as far as its hosts can be
+/// read.
 pub fn signers_in_use(sources: &FileSources) -> BTreeMap<String, String> {
     let hosts = list(sources, None).into_values();
-    hosts.flat_map(|listed| listed.host.signers).collect()
+    hosts.flat_map(|listed| listed.host.trust()).collect()
 }
 
-/// Returns the signers and the names of the encryption keys. When one of them changes, the files of
-/// an earlier backup are not enough any more.
-pub fn keys_in_use(sources: &FileSources) -> BTreeMap<String, String> {
-    let mut keys = BTreeMap::new();
-    for (origin, Listed { host, .. }) in list(sources, None) {
-        if origin == Origin::Master {
-            keys.insert("encryption keys".to_owned(), host.encryption_keys.join(","));
+/// Returns the digests of the files that a rebuild depends on. When one of them changes, an earlier
+/// backup is not enough any more. They include the digests of secrets, so they must stay on the host.
+pub(crate) fn files_in_use(sources: &FileSources) -> BTreeMap<String, String> {
+    let mut digests = BTreeMap::new();
+    for Listed { host, sources } in list(sources, None).into_values() {
+        for (file, source) in host.files.iter().zip(&sources) {
+            // The others are whatever a mounted directory holds, and may change at any time.
+            if file.purpose != FilePurpose::Default
+                && let Ok(Some(digest)) = program::digest(source)
+            {
+                digests.insert(format!("file {source}"), digest);
+            }
         }
-        keys.extend(host.signers);
     }
-    keys
+    digests
 }
 
 /// The files that the installation of a schedule leaves on each host, for [`FileSources::carried`].
@@ -128,7 +139,7 @@ pub(crate) struct CarriedFiles {
     listed: BTreeMap<Origin, Listed>,
     recipients: Vec<String>,
     has_masters: bool,
-    /// It changes with the files' contents, the recipients, and any signer of the cluster.
+    /// It changes with the files' contents, the recipients, and any signer or revocation list.
     pub(crate) digest: String,
 }
 
@@ -144,7 +155,7 @@ impl CarriedFiles {
         let recipients: Vec<_> = recipients.iter().map(ToString::to_string).collect();
         let mut digest = Sha256::default();
         digest.update(recipients.join(","));
-        for signer in listed.values().flat_map(|it| it.host.signers.values()) {
+        for signer in listed.values().flat_map(|it| it.host.trust().into_values()) {
             digest.update(signer);
         }
         if reads_master {
@@ -209,11 +220,19 @@ fn list(sources: &FileSources, members: Option<&[MemberInfo]>) -> BTreeMap<Origi
     });
     let mut found: Vec<_> = found.into_iter().flatten().collect();
     // Of each kind, the first host that lacks the least is taken.
-    found.sort_by_key(|(_, it)| (it.host.missing.len(), it.host.etcd_ca.is_none()));
+    found.sort_by_key(|(_, it)| {
+        let missing = it.host.missing.len() + it.host.missing_files.len();
+        (missing, it.host.etcd_ca.is_none())
+    });
     let peer_ca_key = found.iter().find_map(|(_, listed)| listed.peer_ca_key());
     let mut chosen: BTreeMap<_, _> = found.into_iter().rev().collect();
     if let Some((spec, path)) = &sources.cluster {
-        chosen.insert(Origin::Operator, of_operator(spec, path, peer_ca_key));
+        let mut operator = of_operator(spec, path, peer_ca_key);
+        let mut flags = spec.etcd.extra_args.iter();
+        let mut hosts = chosen.values().map(|listed| &listed.host);
+        operator.host.declares_peer_ca = flags.any(|it| it.name == EtcdSetup::PEER_CA_FLAG)
+            && hosts.any(|host| host.signers.contains_key(SavedFiles::PEER_SIGNER));
+        chosen.insert(Origin::Operator, operator);
     }
     chosen
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::saved_files::{
-    FilePurpose, SavedFile, SavedFiles, SavedHost, is_plain_path,
+    FilePurpose, MissingFile, SavedFile, SavedFiles, SavedHost, is_plain_path,
 };
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
@@ -45,7 +45,7 @@ pub(crate) const KUBERNETES_SIGNER: &str = "Kubernetes CA";
 
 /// The keys that all masters share, below kubeadm's directory for certificates: the name of each,
 /// its public file and its private file.
-const SIGNERS: [(&str, &str, &str); 3] = [
+pub(super) const SIGNERS: [(&str, &str, &str); 3] = [
     (KUBERNETES_SIGNER, "ca.crt", "ca.key"),
     ("front proxy CA", "front-proxy-ca.crt", "front-proxy-ca.key"),
     ("service account key", "sa.pub", "sa.key"),
@@ -94,6 +94,7 @@ impl<'a> Listing<'a> {
         Ok(true)
     }
 
+    /// Adds a file that a rebuild puts back, or else records it as missing.
     fn require(&mut self, path: &Path, purpose: FilePurpose) -> Result<(), FileError> {
         if !self.add(path, purpose)? {
             self.lack(path);
@@ -104,30 +105,57 @@ impl<'a> Listing<'a> {
     /// Records a file as missing, even if an empty one has been listed in its place.
     fn lack(&mut self, path: &Path) {
         self.host.files.retain(|file| file.path != path);
-        let path = path.display().to_string();
-        if !self.host.missing.contains(&path) {
-            self.host.missing.push(path);
+        let file = MissingFile {
+            path: path.to_owned(),
+            why: None,
+        };
+        if !self.host.missing_files.contains(&file) {
+            self.host.missing_files.push(file);
         }
     }
 
-    /// Adds the revocation lists, the keys for tokens, and a separate CA for peers.
-    fn add_shared_by_members(&mut self, setup: &EtcdSetup) -> Result<(), FileError> {
+    /// Adds a member's manifest or unit, its CAs, its revocation lists and its keys for tokens.
+    fn add_member(&mut self, setup: &EtcdSetup) -> Result<(), FileError> {
+        if !self.add(&setup.path, FilePurpose::Model)? {
+            self.host.missing.push(setup.path.display().to_string());
+        }
+        for file in setup.service.iter().flat_map(EtcdService::files) {
+            self.add(&file.path, FilePurpose::Model)?;
+        }
+        self.add_etcd_ca(setup)?;
         self.host.member_flags.clone_from(&setup.shared_settings);
         for path in setup.shared_files() {
-            self.require(&path, FilePurpose::Shared)?;
+            // etcd can't use an empty list or key, whatever its name is.
+            if stat::has_content(self.node.path(&path))? {
+                self.require(&path, FilePurpose::Shared)?;
+            } else {
+                self.lack(&path);
+            }
         }
-        if let Some((for_peers, for_clients)) = setup.separate_peer_ca().zip(setup.ca())
-            && signer_in(self.node.read(for_peers)?.as_deref())
-                != signer_in(self.node.read(for_clients)?.as_deref())
-        {
-            self.require(for_peers, FilePurpose::Shared)?;
-            let flag = EtcdSetup::PEER_CA_FLAG.to_owned();
-            self.host
-                .member_flags
-                .insert(flag, for_peers.display().to_string());
-            let key = key_beside(for_peers);
-            self.host.peer_ca_key = self.add(&key, FilePurpose::Model)?.then_some(key);
+        for path in setup.revocation_lists() {
+            if let Some(digest) = program::digest(self.node.path(path))? {
+                self.host.revocation_lists.insert(path.to_owned(), digest);
+            }
         }
+        self.add_peer_ca(setup)
+    }
+
+    /// Adds a separate CA for peers, and its key if that is beside it.
+    fn add_peer_ca(&mut self, setup: &EtcdSetup) -> Result<(), FileError> {
+        let Some((for_peers, for_clients)) = setup.separate_peer_ca().zip(setup.ca()) else {
+            return Ok(());
+        };
+        let signer = signer_in(self.node.read(for_peers)?.as_deref());
+        if signer == signer_in(self.node.read(for_clients)?.as_deref()) {
+            return Ok(());
+        }
+        self.require(for_peers, FilePurpose::Shared)?;
+        let (flag, path) = (EtcdSetup::PEER_CA_FLAG, for_peers.display().to_string());
+        self.host.member_flags.insert(flag.to_owned(), path);
+        let signer = signer.map(|it| (SavedFiles::PEER_SIGNER.to_owned(), it));
+        self.host.signers.extend(signer);
+        let key = key_beside(for_peers);
+        self.host.peer_ca_key = self.add(&key, FilePurpose::Model)?.then_some(key);
         Ok(())
     }
 
@@ -177,12 +205,7 @@ pub(super) fn of_member(node: &Node, setup: &EtcdSetup) -> Result<SavedHost, Fil
     let mut listing = Listing::new(node);
     listing.host.name = setup.value("name").unwrap_or_default().to_owned();
     listing.host.addresses = setup.peer_addresses();
-    listing.require(&setup.path, FilePurpose::Model)?;
-    for file in setup.service.iter().flat_map(EtcdService::files) {
-        listing.add(&file.path, FilePurpose::Model)?;
-    }
-    listing.add_etcd_ca(setup)?;
-    listing.add_shared_by_members(setup)?;
+    listing.add_member(setup)?;
     Ok(listing.host)
 }
 
@@ -228,9 +251,7 @@ pub(crate) fn of_master(
         listing.host.signers.extend(signer);
     }
     if let Some(setup) = stacked {
-        listing.require(&setup.path, FilePurpose::Model)?;
-        listing.add_etcd_ca(setup)?;
-        listing.add_shared_by_members(setup)?;
+        listing.add_member(setup)?;
     }
     // The names in this certificate are those by which clients reach the API.
     listing.add(&pki.join("apiserver.crt"), FilePurpose::Model)?;
@@ -342,8 +363,13 @@ mod tests {
         }
         let missing = || {
             let host = of_master(&node, None, None).unwrap();
-            assert!(host.missing.iter().all(|path| host.file(path).is_none()));
-            host.missing
+            let paths = host
+                .missing_files
+                .iter()
+                .map(|it| it.path.display().to_string());
+            let paths = Vec::from_iter(paths);
+            assert!(host.missing.is_empty() && paths.iter().all(|it| host.file(it).is_none()));
+            paths
         };
         assert_eq!(missing(), [&*policy, &*tokens]);
         for path in [&policy, &tokens, &key] {

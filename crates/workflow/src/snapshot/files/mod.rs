@@ -11,8 +11,8 @@ mod open;
 mod pairs;
 mod place;
 
-pub(super) use collect::CarriedFiles;
-pub use collect::{FileSources, collect, keys_in_use, signers_in_use};
+pub(super) use collect::{CarriedFiles, files_in_use};
+pub use collect::{FileSources, collect, signers_in_use};
 pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
 pub(super) use host::etcd_setup;
@@ -20,6 +20,6 @@ pub use host::{ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_INSTANCE_CO
 pub(crate) use host::{KUBERNETES_SIGNER, is_signers_file, of_master, signer_in};
 pub use open::{OpenedFile, OpenedFiles, open};
 pub use pairs::check_pairs;
-pub(crate) use pairs::unusable_keys;
+pub(crate) use pairs::{service_account_warning, unusable_keys};
 pub(super) use place::has_local_address;
 pub use place::is_elsewhere;

@@ -14,7 +14,7 @@ use etcdha_inventory::EtcdSetup;
 use etcdha_model::{Sha256, SnapshotLocation, hex};
 use zeroize::Zeroizing;
 
-use super::pairs::is_unusable;
+use super::pairs::Fit;
 use crate::snapshot::source::{Source, SourceError, SourceRequest, identities};
 
 /// The files of a backup, in the clear.
@@ -58,6 +58,12 @@ impl OpenedFiles {
         })
     }
 
+    /// A file of the host that describes etcd's members.
+    pub fn of_member(&self, path: &Path) -> Option<OpenedFile<'_>> {
+        let (origin, _) = self.saved.member()?;
+        self.of(origin).find(|file| file.path == path)
+    }
+
     /// The certificate and the key of etcd's CA.
     pub fn etcd_ca(&self) -> Option<[&[u8]; 2]> {
         let holder = self.saved.etcd_ca_holder()?;
@@ -74,7 +80,7 @@ impl OpenedFiles {
         let hosts = self.saved.hosts.iter();
         let mut keys =
             hosts.filter_map(|(origin, host)| self.read(*origin, host.peer_ca_key.as_ref()?));
-        keys.find(|key| !is_unusable(Some(certificate), key))
+        keys.find(|key| !Fit::of(certificate, key).is_unusable())
     }
 
     pub fn cluster_file(&self) -> Option<&[u8]> {

@@ -361,16 +361,10 @@ async fn archive(
         path: plan.location.to_string().into(),
         source,
     })?;
-    let mut missing = saved.missing(encryption_keys);
-    if saved.cluster_file().is_none() {
-        missing.push("the cluster file".to_owned());
-    }
     let recorded = RecordedFiles {
         size_bytes: archive.len() as u64,
         sha256: hex(&Sha256::digest(&archive)),
-        count: saved.hosts.values().map(|host| host.files.len()).sum(),
-        signers: saved.signers(),
-        missing,
+        ..saved.recorded(encryption_keys)
     };
     Ok(Some((archive, recorded)))
 }
