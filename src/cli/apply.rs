@@ -148,21 +148,8 @@ impl ApplyReport {
 }
 
 pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outcome {
-    let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
-    let inputs = apply::read_inputs(&file.checked.spec)?;
-    let packages = args.packages.open(output)?;
-    let mut request = request(file, &args.etcd, args.wait, session)?;
-    request.packages = packages;
-    (request.inputs, request.ignored_checks) = (inputs, args.ignore_preflight_errors.clone());
-    request.add.allow_two = args.allow_two;
-    request.add.request = AddRequest {
-        allow_two: request.add.allow_two,
-        ..args.existing.request()
-    };
-    request.remove.allow_quorum_risk = args.allow_quorum_risk;
-    request.remove_again.clone_from(&args.remove_again);
-    request.is_reviewed = is_reviewed(args.change, output);
-    let is_continued = request.is_continued;
+    let request = request_of_flags(args, session, output)?;
+    let (is_continued, no_restart) = (request.is_continued, request.add.existing.no_restart);
     // While another run changes the hosts, their state would lead to misleading refusals.
     let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
     ensure_unlocked(&session.run, &scope, args.change)?;
@@ -213,7 +200,10 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             )),
             Box::pin(apply::dependents(&spec, access.timeout)),
         );
-        let verdict = verdict.map_err(|error| etcd::cluster_error(&error))?;
+        let mut verdict = verdict.map_err(|error| etcd::cluster_error(&error))?;
+        if !no_restart {
+            verdict.require_restarts_of(&change.plan);
+        }
         let report = ApplyReport {
             receipt,
             warnings,
@@ -229,6 +219,28 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         session.run.succeeded();
         Ok::<_, CliError>(ExitCode::Problems)
     })?
+}
+
+fn request_of_flags(
+    args: &ApplyArgs,
+    session: &Session,
+    output: &Output,
+) -> Result<ApplyRequest, CliError> {
+    let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    let inputs = apply::read_inputs(&file.checked.spec)?;
+    let packages = args.packages.open(output)?;
+    let mut request = request(file, &args.etcd, args.wait, session)?;
+    request.packages = packages;
+    (request.inputs, request.ignored_checks) = (inputs, args.ignore_preflight_errors.clone());
+    request.add.allow_two = args.allow_two;
+    request.add.request = AddRequest {
+        allow_two: request.add.allow_two,
+        ..args.existing.request()
+    };
+    request.remove.allow_quorum_risk = args.allow_quorum_risk;
+    request.remove_again.clone_from(&args.remove_again);
+    request.is_reviewed = is_reviewed(args.change, output);
+    Ok(request)
 }
 
 /// Connects to the hosts, and returns a request with the default options.

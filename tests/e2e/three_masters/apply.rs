@@ -287,7 +287,7 @@ pub(super) fn interrupt_every_step(masters: &Masters, command: &str, fault: Faul
             continue 'runs;
         }
         let (status, text) = run.end();
-        if status.success() {
+        if status.success() && !text.contains("The restart is postponed") {
             break;
         }
         // A host may hold the lock a moment longer, or be starting its pods.

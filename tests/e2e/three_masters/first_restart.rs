@@ -3,16 +3,23 @@
 
 use super::NAMES;
 use crate::kubernetes::masters::Masters;
+use crate::member_add::run::StepEvent;
 use crate::takeover::fixture::{assert_has, etcdha, shell};
 
 #[test]
 fn it_waits_for_a_cordoned_node_and_drains_the_front_ends() {
     let masters = &Masters::initialized(&NAMES);
     masters.declare_stacked(&NAMES);
-    etcdha(masters, 0, "apply --yes --no-restart");
     let kubectl = masters.kubectl("m1");
 
-    kubectl.run(&["cordon", "m2"]).unwrap();
+    // The plan has the restart, so a run that has to leave it out is not a success.
+    let mut run = masters.start(&["apply", "--yes", "--output=wide"]);
+    let is_late = |event: &StepEvent| matches!(event, StepEvent::Started(step) if step.contains("call the kubelets"));
+    std::iter::from_fn(|| run.next()).find(is_late).unwrap();
+    run.while_suspended(|| kubectl.run(&["cordon", "m2"]).unwrap());
+    let (status, text) = run.end();
+    assert_eq!(status.code(), Some(5), "{text}");
+
     assert_has(
         &etcdha(masters, 3, "member add m1 --yes"),
         "[node-about-to-fail]",

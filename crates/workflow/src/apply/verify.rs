@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, MemberView};
 use etcdha_inventory::{Inventory, Part};
-use etcdha_model::counted;
+use etcdha_model::{Topology, counted};
+use etcdha_plan::Plan;
+use etcdha_planner::commands::add;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::examine::control_plane::{ControlPlaneStatus, evaluate};
 use etcdha_planner::examine::status::ClusterStatus;
@@ -32,6 +34,27 @@ pub struct Verdict {
     pub summary: String,
     /// It is `None` if the cluster has no apiserver.
     pub control_plane: Option<ControlPlaneStatus>,
+    /// The stacked members that could still bootstrap a second cluster.
+    due_restarts: Vec<Finding>,
+}
+
+impl Verdict {
+    /// Counts a restart that is still due as a problem, unless this plan has said that it would be
+    /// left. A plan knows nothing of a member that was down, or of a node that was cordoned later.
+    pub fn require_restarts_of(&mut self, plan: &Plan) {
+        let is_announced = |due: &Finding| plan.notes.iter().any(|it| it.contains(&due.message));
+        if let Some(status) = &mut self.control_plane {
+            let unexpected = self.due_restarts.drain(..).filter(|due| !is_announced(due));
+            status.problems.extend(unexpected);
+        }
+    }
+}
+
+fn due_restarts(spec: &Cluster, inventory: &Inventory) -> Vec<Finding> {
+    let view = inventory.etcd.known();
+    let view = view.filter(|_| spec.topology == Topology::Stacked);
+    view.map(|view| add::due_restarts(view, &inventory.member_configs()))
+        .unwrap_or_default()
 }
 
 fn summary(name: &str, inventory: &Inventory) -> String {
@@ -69,6 +92,7 @@ pub async fn verify(
     let parts = [
         Part::Etcd,
         Part::Setups,
+        Part::NextStarts,
         Part::Databases,
         Part::Runs,
         Part::Apiservers,
@@ -82,6 +106,7 @@ pub async fn verify(
         let verdict = |control_plane| Verdict {
             summary: summary(&spec.name, &inventory),
             control_plane,
+            due_restarts: due_restarts(spec, &inventory),
         };
         let facts = inventory.control_plane.known();
         let Some((etcd, facts)) = ClusterStatus::of(&inventory).zip(facts) else {

@@ -23,6 +23,8 @@ use etcdha_plan::{Action, Plan};
 
 use self::facts::Facts;
 use crate::Planning;
+use crate::findings::Finding;
+use crate::guards::next_start::bootstrap_warning;
 use crate::kubeadm_config::{set_state, update_endpoints};
 use crate::request::AddRequest;
 
@@ -70,7 +72,17 @@ pub fn plan(request: &Planning<AddRequest>, inventory: &Inventory) -> Result<Pla
 /// Returns true if all members have joined, and one still has to be restarted. `was_restarting` says
 /// that the last run was killed during such a restart.
 pub fn is_restart_due(view: &ClusterView, configs: &[MemberConfig], was_restarting: bool) -> bool {
-    let bootstraps =
-        |config: &MemberConfig| config.bootstrap == Bootstrap::Founds && config.join_edit.is_ok();
-    view.voters().count() > 2 && (was_restarting || configs.iter().any(bootstraps))
+    (was_restarting && view.voters().count() > 2) || !due_restarts(view, configs).is_empty()
+}
+
+/// Returns a warning for each member that could bootstrap a second cluster, if all have joined and
+/// etcdha can prevent that.
+pub fn due_restarts(view: &ClusterView, configs: &[MemberConfig]) -> Vec<Finding> {
+    let voters = view.voters().count();
+    let is_due = |config: &&MemberConfig| {
+        voters > 2 && config.bootstrap == Bootstrap::Founds && config.join_edit.is_ok()
+    };
+    let due = configs.iter().filter(is_due);
+    due.map(|config| bootstrap_warning(config, voters))
+        .collect()
 }
