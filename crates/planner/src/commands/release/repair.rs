@@ -200,26 +200,43 @@ fn ensure_quorum_returns(
             "leave one of them out of the cluster file",
         ));
     }
-    let stored = due.iter().find_map(|stopped| stopped.host.database.known());
-    let voters = stored.map_or(0, |stored| {
+    let is_ours = |cluster: &ClusterId| due.iter().all(|stopped| stopped.cluster == *cluster);
+    // A stopped member may have missed a change of the members, so the latest database counts.
+    let stored = inventory.hosts.iter().filter_map(|host| {
+        host.log_owner
+            .known()
+            .filter(|(_, cluster)| is_ours(cluster))?;
+        host.database.known()
+    });
+    let stored = stored.max_by_key(|stored| stored.index);
+    let ids = stored.map_or(Vec::new(), |stored| {
         // The list of members may have entries that raft has removed.
         let raft = stored.raft.iter().map(|raft| &raft.voters);
         let mut current = raft.filter(|ids| due.iter().all(|stopped| ids.contains(&stopped.id.0)));
         let listed = stored.members.iter().filter(|member| !member.is_learner);
-        current.next().map_or_else(|| listed.count(), Vec::len)
+        let listed = || listed.map(|member| member.id).collect();
+        current.next().map_or_else(listed, Vec::clone)
     });
+    // A declared host may run a learner, a former member, or the member of another cluster.
+    let may_vote = |host: &&HostFacts| match host.log_owner.known() {
+        Some((id, cluster)) => ids.contains(&id.0) && is_ours(cluster),
+        None => !host.log_owner.is_absent(),
+    };
     let hosts = spec
         .etcd_members()
         .filter_map(|member| inventory.host(&member.name));
-    let may_run = hosts
-        .filter(|host| !host.process.is_absent() && !host.setup.is_absent())
+    let may_run = |host: &&HostFacts| !host.process.is_absent() && !host.setup.is_absent();
+    let started = due.iter().map(|stopped| stopped.host);
+    let running = started
+        .chain(hosts.filter(may_run))
+        .filter(may_vote)
         .count();
-    if has_quorum(inventory) || (due.len() + may_run) * 2 > voters {
+    let voters = ids.len();
+    if has_quorum(inventory) || ids.is_empty() || running * 2 > voters {
         return Ok(());
     }
     let what = format!(
-        "only {} of {voters} voting members could run afterwards, which is no quorum",
-        due.len() + may_run
+        "only {running} of {voters} voting members could run afterwards, which is no quorum"
     );
     let fix = "repair the others first: etcdha status looks for the cause";
     Err(Refusal::new(RefusalId::NoQuorum, what, fix))
@@ -265,6 +282,27 @@ mod tests {
 
         let database = inventory.hosts[0].database.known_mut().unwrap();
         database.raft = Some(serde_json::from_value(json!({"voters": [1]})).unwrap());
+        assert!(is_repair(&repair(&inventory).unwrap()));
+    }
+
+    #[test]
+    fn a_running_etcd_that_does_not_vote_is_no_help_for_the_quorum() {
+        let mut inventory = with_old_image(&[(1, true), (2, true), (3, true)]);
+        inventory.etcd = Fact::Unreadable("no member answers".to_owned());
+        inventory.hosts[1].process = Fact::Absent;
+        inventory.hosts[1].log_owner = Fact::Absent;
+        assert!(is_repair(&repair(&inventory).unwrap()));
+        let (id, cluster) = *inventory.hosts[2].log_owner.known().unwrap();
+        for owner in [(MemberId(9), cluster), (id, ClusterId(99))] {
+            inventory.hosts[2].log_owner = Fact::Known(owner);
+            assert_eq!(repair(&inventory).unwrap_err().id, RefusalId::NoQuorum);
+        }
+        // It has taken the place of a member while m1 was down.
+        let database = inventory.hosts[2].database.known_mut().unwrap();
+        (database.index, database.members[2].id) = (100, 9);
+        inventory.hosts[2].log_owner = Fact::Known((MemberId(9), cluster));
+        assert!(is_repair(&repair(&inventory).unwrap()));
+        inventory.hosts[2].log_owner = Fact::Unreadable("the host is off".to_owned());
         assert!(is_repair(&repair(&inventory).unwrap()));
     }
 
