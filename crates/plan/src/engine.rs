@@ -91,6 +91,8 @@ impl Progress {
 
 /// Receives progress events while a plan runs.
 pub trait Events {
+    /// A plan that was made during the run has this warning.
+    fn late_warning(&self, _warning: &str) {}
     /// A phase with these steps begins.
     fn phase_started(&self, _title: &str, _steps: &[Step]) {}
     /// All steps of that phase have succeeded.

@@ -2,7 +2,7 @@
 //! and a progress indicator for the running one.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_plan::{
     Action, Events, Outcome, Plan, Progress as StepProgress, ReceiptError, Step, StepError,
@@ -17,6 +17,8 @@ pub(in crate::cli) struct StepEvents<'a> {
     output: &'a Output,
     width: usize,
     running: RefCell<BTreeMap<usize, Progress>>,
+    /// The warnings that the operator has seen, in the plan or since.
+    shown_warnings: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> StepEvents<'a> {
@@ -29,6 +31,7 @@ impl<'a> StepEvents<'a> {
             output,
             width: widths.max().unwrap_or(0),
             running: RefCell::default(),
+            shown_warnings: RefCell::new(plan.warnings().cloned().collect()),
         }
     }
 
@@ -46,6 +49,12 @@ impl<'a> StepEvents<'a> {
 }
 
 impl Events for StepEvents<'_> {
+    fn late_warning(&self, warning: &str) {
+        if self.shown_warnings.borrow_mut().insert(warning.to_owned()) {
+            self.output.warn(sanitize(warning));
+        }
+    }
+
     fn started(&self, index: usize, step: &Step) {
         let (mut running, label) = (self.running.borrow_mut(), self.label(index, step));
         let progress = match running.values().next() {
@@ -171,6 +180,10 @@ impl PhaseEvents<'_> {
 }
 
 impl Events for PhaseEvents<'_> {
+    fn late_warning(&self, warning: &str) {
+        self.steps.late_warning(warning);
+    }
+
     fn phase_started(&self, title: &str, steps: &[Step]) {
         let label = match &hosts_of(steps)[..] {
             [] => title.to_owned(),

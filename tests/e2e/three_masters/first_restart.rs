@@ -19,6 +19,7 @@ fn it_waits_for_a_cordoned_node_and_drains_the_front_ends() {
     run.while_suspended(|| kubectl.run(&["cordon", "m2"]).unwrap());
     let (status, text) = run.end();
     assert_eq!(status.code(), Some(5), "{text}");
+    assert_has(&text, "postponed: node m2 is Cordoned");
 
     assert_has(
         &etcdha(masters, 3, "member add m1 --yes"),

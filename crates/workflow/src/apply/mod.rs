@@ -249,6 +249,20 @@ async fn plan_change(
     Ok(change)
 }
 
+/// Plans what follows once the first master of a new or rebuilt cluster serves. The operator has
+/// seen only an outline of that, without its warnings.
+async fn plan_rest<'r>(
+    run: ActiveRun<'r>,
+    request: ApplyRequest,
+    events: &dyn Events,
+) -> Result<(ActiveRun<'r>, MemberChange<phase::Phase>), RunError> {
+    let (run, change) = run.plan_next(Box::pin(plan_change(request, true))).await?;
+    for warning in change.plan.warnings() {
+        events.late_warning(warning);
+    }
+    Ok((run, change))
+}
+
 /// Returns true if an apiserver lacks a member of an external etcd, also if it can't be given it now.
 async fn is_repoint_due(
     request: &ApplyRequest,
@@ -274,7 +288,7 @@ impl Planned {
             Course::Change(change) => (run, *change),
             Course::Create(creation) => {
                 let (run, request) = Box::pin(creation.apply(run, events)).await?;
-                run.plan_next(Box::pin(plan_change(request, true))).await?
+                Box::pin(plan_rest(run, request, events)).await?
             }
         };
         Box::pin(change.apply(run, events)).await.map(drop)

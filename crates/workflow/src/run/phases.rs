@@ -51,8 +51,6 @@ pub struct PhaseResult<S> {
     pub outcomes: Vec<Outcome>,
     /// What writers have noticed.
     pub availability: AvailabilityReport,
-    /// The warnings that its prediction did not have, and that nobody has therefore seen.
-    pub late_warnings: Vec<String>,
 }
 
 /// The phases of a command, each with the plan that was shown.
@@ -80,7 +78,6 @@ impl<S> PlannedPhase<S> {
             summary: self.summary,
             outcomes: Vec::new(),
             availability: AvailabilityReport::default(),
-            late_warnings: Vec::new(),
         }
     }
 }
@@ -110,8 +107,9 @@ impl<P: Phase> Phases<P> {
                 tracing::debug!(phase = planned.plan.headline, "planning the phase again");
                 (run, planned) = run.plan_next(Box::pin(phase.plan_now(shared))).await?;
             }
-            let late_warnings = planned.plan.warnings().filter(|it| !shown.contains(it));
-            let late_warnings = late_warnings.cloned().collect();
+            for warning in planned.plan.warnings().filter(|it| !shown.contains(it)) {
+                events.late_warning(warning);
+            }
             let later = phases
                 .as_slice()
                 .iter()
@@ -125,7 +123,6 @@ impl<P: Phase> Phases<P> {
             results.push(PhaseResult {
                 summary: planned.summary,
                 outcomes,
-                late_warnings,
                 availability: match probe {
                     Some(probe) => probe.finish().await,
                     None => AvailabilityReport::default(),

@@ -206,9 +206,7 @@ async fn plan_and_apply(
             let events = events_of_phases(output, &change.plan, detail);
             let result = Box::pin(planned.apply(active, &*events)).await;
             guard.disarm();
-            for warning in result.map_err(|error| run_error(error, &session.run))? {
-                output.warn(sanitize(&warning));
-            }
+            result.map_err(|error| run_error(error, &session.run))?;
             Some(receipt)
         }
     };

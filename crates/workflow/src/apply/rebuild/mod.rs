@@ -43,7 +43,7 @@ pub use progress::{Lost, find};
 use super::create::observe::Bare;
 use super::create::{etcd, outline};
 use super::declare::{Defaults, UNAUTHORIZED};
-use super::{ApplyRequest, check_hosts, endpoint, plan_change, preflight, read_inputs};
+use super::{ApplyRequest, check_hosts, endpoint, plan_change, plan_rest, preflight, read_inputs};
 use crate::frontend::proxy;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::identity;
@@ -414,17 +414,11 @@ async fn decide(
 }
 
 impl PlannedRebuild {
-    /// Applies the phases and ends the run. Returns the warnings of the phases that could not be
-    /// planned before, and that nobody has therefore seen.
+    /// Applies the phases and ends the run.
     ///
     /// # Errors
     /// A step failed, or a later phase is refused when its turn comes.
-    pub async fn apply(
-        self,
-        mut run: ActiveRun<'_>,
-        events: &dyn Events,
-    ) -> Result<Vec<String>, RunError> {
-        let mut warnings = Vec::new();
+    pub async fn apply(self, mut run: ActiveRun<'_>, events: &dyn Events) -> Result<(), RunError> {
         let rest = match self.course {
             Course::Rest(rest) => rest.map(|rest| *rest),
             Course::FromBackup {
@@ -436,15 +430,11 @@ impl PlannedRebuild {
                     planned: phases,
                     are_predictions: true,
                 };
-                let results;
-                (run, results) = Box::pin(phases.apply(&*rebuild, run, &later, events)).await?;
-                warnings.extend(results.into_iter().flat_map(|it| it.late_warnings));
+                (run, _) = Box::pin(phases.apply(&*rebuild, run, &later, events)).await?;
                 let mut rest = None;
                 if rebuild.old_master.is_some() {
-                    let planning = Box::pin(plan_change(rebuild.request.apply, true));
                     let change;
-                    (run, change) = run.plan_next(planning).await?;
-                    warnings.extend(change.plan.warnings().map(ToString::to_string));
+                    (run, change) = Box::pin(plan_rest(run, rebuild.request.apply, events)).await?;
                     rest = Some(change);
                 }
                 rest
@@ -454,6 +444,6 @@ impl PlannedRebuild {
             Some(change) => drop(Box::pin(change.apply(run, events)).await?),
             None => drop(run.finish(events)),
         }
-        Ok(warnings)
+        Ok(())
     }
 }
