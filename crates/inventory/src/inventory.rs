@@ -55,10 +55,10 @@ pub struct Inventory {
     pub signing_key: Fact<PathBuf>,
     /// The path of the file which shows that etcd's CA is being rotated.
     pub rotation: Fact<String>,
-    /// The digest of each signing key's public half, by its name. It is collected only if a schedule
-    /// saves such keys.
-    #[serde(skip_serializing_if = "Fact::is_not_collected")]
-    pub signers: Fact<BTreeMap<String, String>>,
+    /// The digest of each signing key's public half and of each revocation list, by its name. It is
+    /// collected only if a schedule saves such files.
+    #[serde(rename = "signers", skip_serializing_if = "Fact::is_not_collected")]
+    pub trust: Fact<BTreeMap<String, String>>,
     pub host_check: Fact<NodeCheckReport>,
     pub runs: Fact<Runs>,
     /// The node on which the cluster file expects the key of etcd's CA.

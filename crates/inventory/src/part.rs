@@ -40,8 +40,8 @@ pub enum Part {
     OwnKubeconfigs,
     HostCheck,
     Schedules,
-    /// The CAs and keys that a backup must match. It needs `Schedules`.
-    Signers,
+    /// The CAs, keys and revocation lists that a backup must match. It needs `Schedules`.
+    Trust,
     Drills,
     /// The receipts of earlier runs.
     Runs,

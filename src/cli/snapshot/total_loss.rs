@@ -9,7 +9,7 @@ use etcdha_formats::snapshot::saved_files::RecordedFiles;
 use etcdha_formats::snapshot::{RecordedCluster, SnapshotRecord};
 use etcdha_model::{ClusterSpec, SnapshotLocation};
 use etcdha_workflow::snapshot::files::{
-    FileSources, OpenedFiles, Survival, check_pairs, is_elsewhere, signers_in_use, survival,
+    FileSources, OpenedFiles, Survival, check_pairs, is_elsewhere, survival, trust_in_use,
 };
 use etcdha_workflow::snapshot::source::Source;
 use etcdha_workflow::snapshot::store::{State, StoredSnapshot};
@@ -94,12 +94,12 @@ impl Verdict {
         let cluster = record.map(|record| &record.cluster);
         let endpoint = store.endpoint();
         let is_elsewhere = cluster.and_then(|it| is_elsewhere(location, endpoint.as_deref(), it));
-        let has_signers = files.is_some_and(|files| !files.signers.is_empty());
-        let signers = cluster
-            .filter(|_| has_signers)
-            .and_then(|it| signers_of(it, session));
+        let is_comparable = files.is_some_and(|files| !files.trust.is_empty());
+        let trust = cluster
+            .filter(|_| is_comparable)
+            .and_then(|it| trust_of(it, session));
         Self {
-            survival: survival(files, is_elsewhere, &signers.unwrap_or_default()),
+            survival: survival(files, is_elsewhere, &trust.unwrap_or_default()),
             has_files: files.is_some(),
             is_damaged: false,
         }
@@ -138,11 +138,12 @@ impl Verdict {
     }
 }
 
-/// Reads the signers from the hosts of the cluster file, if that is the file of this cluster.
-fn signers_of(cluster: &RecordedCluster, session: &Session) -> Option<BTreeMap<String, String>> {
+/// Reads the signers and revocation lists from the hosts of the cluster file, if that is the file
+/// of this cluster.
+fn trust_of(cluster: &RecordedCluster, session: &Session) -> Option<BTreeMap<String, String>> {
     let file = cluster_source::read(session).ok()??;
     let spec = Some(file.checked.spec).filter(|spec| declares(spec, cluster))?;
-    Some(signers_in_use(&FileSources {
+    Some(trust_in_use(&FileSources {
         cluster: Some((cluster_source::connect(spec, session), file.path)),
         carried: None,
     }))

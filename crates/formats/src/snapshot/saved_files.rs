@@ -195,7 +195,8 @@ pub struct RecordedFiles {
     /// The number of files in it.
     pub count: usize,
     /// See [`SavedHost::trust`].
-    pub signers: BTreeMap<String, String>,
+    #[serde(rename = "signers")]
+    pub trust: BTreeMap<String, String>,
     /// What a restore would lack. It is empty if the backup is complete.
     pub missing: Vec<String>,
 }
@@ -296,7 +297,7 @@ impl SavedFiles {
         }
         RecordedFiles {
             count: self.hosts.values().map(|host| host.files.len()).sum(),
-            signers: self.trust(),
+            trust: self.trust(),
             missing,
             ..RecordedFiles::default()
         }

@@ -16,12 +16,12 @@ pub struct Survival {
 }
 
 /// Judges a snapshot by the files beside it. `is_elsewhere` says whether it is stored off the
-/// cluster's hosts, if that is known. `signers` are the signers and revocation lists that the cluster
-/// uses today, and are empty if its hosts were not read.
+/// cluster's hosts, if that is known. `trust` has the signers and revocation lists that the cluster
+/// uses today, and is empty if its hosts were not read.
 pub fn survival(
     files: Option<&RecordedFiles>,
     is_elsewhere: Option<bool>,
-    signers: &BTreeMap<String, String>,
+    trust: &BTreeMap<String, String>,
 ) -> Survival {
     let mut verdict = Survival::default();
     match is_elsewhere {
@@ -44,9 +44,7 @@ pub fn survival(
         let missing = some_of(files.missing.iter().map(String::as_str));
         verdict.problems.push(format!("it lacks {missing}"));
     }
-    let later = signers
-        .keys()
-        .filter(|name| !files.signers.contains_key(*name));
+    let later = trust.keys().filter(|name| !files.trust.contains_key(*name));
     let later = some_of(later.map(String::as_str));
     // Otherwise the missing files are the likely reason, and have been named.
     if files.missing.is_empty() && !later.is_empty() {
@@ -54,8 +52,8 @@ pub fn survival(
         verdict.problems.push(problem);
     }
     let mut unknown = Vec::new();
-    for (name, saved) in &files.signers {
-        match signers.get(name) {
+    for (name, saved) in &files.trust {
+        match trust.get(name) {
             Some(present) if present == saved => {}
             Some(_) => {
                 let problem = format!("its {name} is not the one that the cluster uses today");
@@ -78,19 +76,19 @@ mod tests {
 
     #[test]
     fn a_backup_survives_only_if_it_is_complete_elsewhere_and_current() {
-        let signers = |key: &str| BTreeMap::from([("etcd CA".to_owned(), key.to_owned())]);
-        let old = survival(None, Some(true), &signers("a"));
+        let trust = |key: &str| BTreeMap::from([("etcd CA".to_owned(), key.to_owned())]);
+        let old = survival(None, Some(true), &trust("a"));
         assert!(old.problems[0].contains("only with a recipient"), "{old:?}");
 
         let files = Some(RecordedFiles {
-            signers: signers("a"),
+            trust: trust("a"),
             ..RecordedFiles::default()
         });
-        let judge = |is_elsewhere, signers| survival(files.as_ref(), is_elsewhere, &signers);
-        assert_eq!(judge(Some(true), signers("a")), Survival::default());
-        assert_eq!(judge(Some(false), signers("a")).problems.len(), 1);
-        assert!(judge(Some(true), signers("b")).problems[0].contains("etcd CA"));
-        let mut more = signers("a");
+        let judge = |is_elsewhere, trust| survival(files.as_ref(), is_elsewhere, &trust);
+        assert_eq!(judge(Some(true), trust("a")), Survival::default());
+        assert_eq!(judge(Some(false), trust("a")).problems.len(), 1);
+        assert!(judge(Some(true), trust("b")).problems[0].contains("etcd CA"));
+        let mut more = trust("a");
         more.insert("revocation list /a.crl".to_owned(), "c".to_owned());
         assert!(judge(Some(true), more).problems[0].contains("lacks the revocation list"));
         let unknown = judge(None, BTreeMap::new());

@@ -186,7 +186,7 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
     inventory.ca_host = collector.when(Part::InstalledMembers, |spec| {
         ca_key_holder(spec).map_or(Fact::Absent, |node| Fact::Known(node.name.clone()))
     });
-    inventory.signers = collector.when(Part::Signers, |spec| schedules::signers(spec, &inventory));
+    inventory.trust = collector.when(Part::Trust, |spec| schedules::trust(spec, &inventory));
     inventory.flawed_tls_files = collector.flawed_tls_files(&inventory);
     inventory.signing_key = collector.signing_key(&inventory);
     tracing::debug!(?parts, elapsed = ?begin.elapsed(), "collected the inventory");

@@ -11,7 +11,7 @@ use etcdha_inventory::{Fact, Follower, Inventory, MANIFEST_DIR, Schedule};
 use etcdha_manifest::snapshot_job::status_file_in;
 
 use crate::Cluster;
-use crate::snapshot::files::{FileSources, signers_in_use};
+use crate::snapshot::files::{FileSources, trust_in_use};
 use crate::snapshot::schedule::{
     FOLLOWER, JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, follower_link, timer_link,
 };
@@ -66,8 +66,8 @@ fn follower(node: &Node) -> Result<Option<Follower>, FileError> {
     }))
 }
 
-/// Reads the cluster's signers, if there is a backup to compare them with.
-pub(super) fn signers(spec: &Cluster, inventory: &Inventory) -> Fact<BTreeMap<String, String>> {
+/// Reads the cluster's signers and revocation lists, if there is a backup to compare them with.
+pub(super) fn trust(spec: &Cluster, inventory: &Inventory) -> Fact<BTreeMap<String, String>> {
     let of_hosts = inventory.hosts.iter().map(|host| &host.schedules);
     let schedules = of_hosts.chain([&inventory.operator.schedules]);
     let schedules = schedules.filter_map(Fact::known).flatten();
@@ -75,7 +75,7 @@ pub(super) fn signers(spec: &Cluster, inventory: &Inventory) -> Fact<BTreeMap<St
     if !runs.any(|run| run.files.is_some()) {
         return Fact::NotCollected;
     }
-    Fact::Known(signers_in_use(&FileSources {
+    Fact::Known(trust_in_use(&FileSources {
         // The cluster file itself has no signer.
         cluster: Some((spec.clone(), PathBuf::new())),
         carried: None,

@@ -61,7 +61,7 @@ impl Examination {
             Part::Certificates,
             Part::HostCheck,
             Part::Schedules,
-            Part::Signers,
+            Part::Trust,
             Part::Drills,
             Part::Rotation,
         ];

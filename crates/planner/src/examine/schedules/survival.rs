@@ -13,7 +13,7 @@ pub(crate) fn judge(
     runs: &[(String, Option<LastRun>)],
     inventory: &Inventory,
 ) -> Option<Result<(), Finding>> {
-    let signers = inventory.signers.known().cloned().unwrap_or_default();
+    let trust = inventory.trust.known().cloned().unwrap_or_default();
     let judged = runs.iter().filter_map(|(host, run)| {
         let run = run.as_ref()?;
         // A job of an earlier release has recorded only the location.
@@ -21,7 +21,7 @@ pub(crate) fn judge(
         let is_elsewhere = run
             .is_elsewhere
             .or(run.files.is_none().then_some(is_in_store));
-        let problems = survival(run.files.as_ref(), is_elsewhere, &signers).problems;
+        let problems = survival(run.files.as_ref(), is_elsewhere, &trust).problems;
         Some((host, run, is_elsewhere == Some(false), problems))
     });
     let best = judged.max_by_key(|(_, run, _, problems)| (problems.is_empty(), run.finished_at));
@@ -92,9 +92,9 @@ mod tests {
 
     #[test]
     fn one_good_backup_is_enough_and_an_outdated_one_is_a_warning() {
-        let signers = |key: &str| BTreeMap::from([("etcd CA".to_owned(), key.to_owned())]);
+        let trust = |key: &str| BTreeMap::from([("etcd CA".to_owned(), key.to_owned())]);
         let inventory = Inventory {
-            signers: Fact::Known(signers("today")),
+            trust: Fact::Known(trust("today")),
             ..Inventory::default()
         };
         let run = |key: Option<&str>| {
@@ -107,7 +107,7 @@ mod tests {
                 error: None,
                 is_elsewhere: key.map(|_| true),
                 files: key.map(|key| RecordedFiles {
-                    signers: signers(key),
+                    trust: trust(key),
                     ..RecordedFiles::default()
                 }),
             };

@@ -112,7 +112,7 @@ pub fn collect(
 
 /// Returns the signers and revocation lists that the cluster uses today, as far as its hosts can be
 /// read.
-pub fn signers_in_use(sources: &FileSources) -> BTreeMap<String, String> {
+pub fn trust_in_use(sources: &FileSources) -> BTreeMap<String, String> {
     let hosts = list(sources, None).into_values();
     hosts.flat_map(|listed| listed.host.trust()).collect()
 }

@@ -12,7 +12,7 @@ mod pairs;
 mod place;
 
 pub(super) use collect::{CarriedFiles, files_in_use};
-pub use collect::{FileSources, collect, signers_in_use};
+pub use collect::{FileSources, collect, trust_in_use};
 pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
 pub(super) use host::etcd_setup;
