@@ -9,6 +9,7 @@ use etcdha_model::SnapshotLocation;
 use jiff::Timestamp;
 use tokio::time::sleep;
 
+use super::file_limit::FileLimit;
 use super::follower::{Follower, POLL};
 use super::state::{SavedBase, Task};
 use super::{described, settings};
@@ -24,10 +25,11 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 /// How often the location is listed, in case somebody has removed the snapshot.
 const LIST_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// When the next checks are due.
+/// When the next checks and snapshots are due.
 struct Due {
     settings: Instant,
     listing: Instant,
+    files: FileLimit,
 }
 
 impl Follower<'_> {
@@ -36,6 +38,7 @@ impl Follower<'_> {
         let mut due = Due {
             settings: Instant::now(),
             listing: Instant::now(),
+            files: FileLimit::default(),
         };
         loop {
             sleep(POLL).await;
@@ -85,13 +88,16 @@ impl Follower<'_> {
         if Instant::now() >= due.settings {
             let now = settings::read(access, &self.save_request()).await;
             let now = now.map_err(described)?;
-            let changed = settings::changed(&base.settings, &now).join(", ");
+            let mut changed = settings::changed(&base.settings, &now);
+            changed.retain(|name| due.files.allows(name, Instant::now()));
             if !changed.is_empty() {
-                self.note(&format!("a snapshot is due, for a change of the {changed}"));
+                let names = changed.join(", the ");
+                self.note(&format!("a snapshot is due, for a change of the {names}"));
                 // More changes often follow, and a downgrade clears its mark within seconds.
                 sleep(self.options.interval).await;
-                base.settings.extend(now);
+                base.settings.extend(now.clone());
                 self.save_base(timeline, access, base.settings).await?;
+                due.files.record(&changed, Instant::now());
             }
             due.settings = Instant::now() + self.options.settings_interval();
         }

@@ -4,6 +4,7 @@
 //! can't prove that, it begins another timeline.
 
 mod base;
+mod file_limit;
 mod follower;
 mod followers;
 mod hashes;

@@ -117,8 +117,12 @@ pub fn trust_in_use(sources: &FileSources) -> BTreeMap<String, String> {
     hosts.flat_map(|listed| listed.host.trust()).collect()
 }
 
-/// Returns the digests of the files that a rebuild depends on. When one of them changes, an earlier
-/// backup is not enough any more. They include the digests of secrets, so they must stay on the host.
+/// The beginning of each name in [`files_in_use`] that stands for the contents of a file.
+pub(crate) const FILE_PREFIX: &str = "file ";
+
+/// Returns the digests of the files that a rebuild depends on, and names the keys and revocation
+/// lists in them. When one of these changes, an earlier backup is outdated. They include the digests
+/// of secrets, so they must stay on the host.
 pub(crate) fn files_in_use(sources: &FileSources) -> BTreeMap<String, String> {
     let mut digests = BTreeMap::new();
     for Listed { host, sources } in list(sources, None).into_values() {
@@ -127,8 +131,12 @@ pub(crate) fn files_in_use(sources: &FileSources) -> BTreeMap<String, String> {
             if file.purpose != FilePurpose::Default
                 && let Ok(Some(digest)) = program::digest(source)
             {
-                digests.insert(format!("file {source}"), digest);
+                digests.insert(format!("{FILE_PREFIX}{source}"), digest);
             }
+        }
+        digests.extend(host.trust());
+        if !host.encryption_keys.is_empty() {
+            digests.insert("encryption keys".to_owned(), host.encryption_keys.join(","));
         }
     }
     digests

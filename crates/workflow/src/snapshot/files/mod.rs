@@ -11,7 +11,7 @@ mod open;
 mod pairs;
 mod place;
 
-pub(super) use collect::{CarriedFiles, files_in_use};
+pub(super) use collect::{CarriedFiles, FILE_PREFIX, files_in_use};
 pub use collect::{FileSources, collect, trust_in_use};
 pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
