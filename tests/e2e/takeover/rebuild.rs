@@ -183,16 +183,48 @@ fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
     assert_has(&verdict, "its etcd CA for peers is not");
 }
 
-#[test]
-fn a_continuous_backup_has_the_latest_revocation() {
+/// Returns a cluster whose members read a revocation list.
+fn with_revocation_list() -> Installed {
     let cluster = discovered(Layout::Script);
-    let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
     revoke_client(&cluster, "e1");
     let script =
         format!("echo ETCD_CLIENT_CRL_FILE={REVOKED} >>/etc/etcd/etcd.env; systemctl restart etcd");
-    NAMES
-        .iter()
-        .for_each(|name| shell(hosts.host(name), &script));
+    for name in NAMES {
+        shell(cluster.hosts.host(name), &script);
+    }
+    cluster
+}
+
+#[test]
+fn doctor_finds_a_backup_with_an_older_revocation_list_and_its_advice_works() {
+    let cluster = with_revocation_list();
+    let hosts = &cluster.hosts;
+    let install = format!(
+        "snapshot schedule install /var/backups/etcd --every 6h --recipient {} --yes",
+        recipient(&cluster)
+    );
+    etcdha(hosts, 0, &install);
+    let findings = || {
+        let output = hosts.etcdha(&words("doctor -o json")).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let outdated = format!("its revocation list {REVOKED} is not");
+
+    revoke_client(&cluster, "e3");
+    let before = findings();
+    assert_has(&before, &outdated);
+    assert_has(&before, "install the schedule again");
+
+    etcdha(hosts, 0, &install);
+    let after = findings();
+    assert_has(&after, "it is stored on a host of the cluster");
+    assert!(!after.contains(&outdated), "{after}");
+}
+
+#[test]
+fn a_continuous_backup_has_the_latest_revocation() {
+    let cluster = with_revocation_list();
+    let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
     let install = format!(
         "snapshot schedule install /var/backups/etcd --every 6h --continuous --recipient {} --yes",
         recipient(&cluster)
