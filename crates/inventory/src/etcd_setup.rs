@@ -152,6 +152,14 @@ impl EtcdSetup {
         Self::of_pod(path, &StaticPod::parse(text.as_bytes()).ok()?)
     }
 
+    /// Returns true if its service names a configuration file that is gone or empty.
+    pub fn lacks_config_file(&self) -> bool {
+        self.service.as_ref().is_some_and(|service| {
+            let config = service.config.as_ref();
+            service.config_path().is_some() && config.is_none_or(|file| file.text.is_empty())
+        })
+    }
+
     /// Returns the value of a flag. etcd treats an empty one as unset.
     pub fn value(&self, flag: &str) -> Option<&str> {
         let value = self.settings.get(flag)?;

@@ -179,6 +179,9 @@ pub struct Trouble {
     /// What is wrong with its database or its log. These are only read while no etcd runs.
     #[serde(default)]
     pub damage: Option<String>,
+    /// True if an external member has its database, but not the files that say where its log is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_have_log_elsewhere: bool,
     /// An address in its files that the host does not have.
     pub lost_address: Option<IpAddr>,
     pub certificate: Option<(PathBuf, CertificateFault)>,

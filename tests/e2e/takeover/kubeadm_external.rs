@@ -70,6 +70,16 @@ fn kubeadm_pods_on_their_own_hosts_live_through_all_commands() {
     etcdha(&hosts, 0, "certs renew --yes");
     etcdha(&hosts, 0, "certs check");
 
+    // One pod keeps running without its certificates, and the other one is stopped by the kubelet.
+    shell(e2, "rm -r /etc/kubernetes/pki");
+    shell(
+        e3,
+        "rm -r /etc/kubernetes/pki /etc/kubernetes/manifests/etcd.yaml",
+    );
+    let repaired = etcdha(&hosts, 0, "restore --files-only --yes");
+    assert_has(&repaired, "The files of e2, e3 are back");
+    etcdha(&hosts, 0, "status");
+
     e2.power_off().unwrap();
     fs::remove_dir_all(e2.path("/var/lib/etcd/member")).unwrap();
     e2.power_on().unwrap();

@@ -9,4 +9,5 @@ mod kubeadm_external;
 pub(crate) mod layouts;
 mod life;
 mod loopback;
+mod lost_files;
 mod rebuild;

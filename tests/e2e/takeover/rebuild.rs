@@ -14,7 +14,7 @@ const RESTORE: &str = "restore backups/ --identity backup.key --yes";
 const REVOKED: &str = "/etc/etcd/shared/ca.crl";
 const TOKEN_KEY: &str = "/etc/etcd/shared/token";
 
-fn discovered(layout: Layout) -> Installed {
+pub(super) fn discovered(layout: Layout) -> Installed {
     let cluster = Installed::new(layout, 3);
     etcdha(&cluster.hosts, 0, "discover e1");
     cluster
@@ -26,7 +26,7 @@ fn recipient(cluster: &Installed) -> String {
     json(&key)["recipient"].as_str().unwrap().to_owned()
 }
 
-fn back_up(cluster: &Installed) {
+pub(super) fn back_up(cluster: &Installed) {
     let save = format!("snapshot save backups/ --recipient {}", recipient(cluster));
     etcdha(&cluster.hosts, 0, &save);
 }
@@ -52,7 +52,7 @@ fn revoke_client(cluster: &Installed, name: &str) {
 }
 
 /// Asserts that every member rejects the certificate that was revoked last.
-fn assert_revoked(cluster: &Installed) {
+pub(super) fn assert_revoked(cluster: &Installed) {
     let e1 = cluster.hosts.host("e1");
     let [ca, ..] = cluster.layout.certificates(e1).unwrap();
     for host in NAMES.map(|name| cluster.hosts.host(name)) {
@@ -184,7 +184,7 @@ fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
 }
 
 /// Returns a cluster whose members read a revocation list.
-fn with_revocation_list() -> Installed {
+pub(super) fn with_revocation_list() -> Installed {
     let cluster = discovered(Layout::Script);
     revoke_client(&cluster, "e1");
     let script =

@@ -233,7 +233,7 @@ fn with_a_host_lost_in_every_step_the_same_command_finishes() {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// etcdha is killed.
     Killed,
     /// The step's host, or else the first master, loses its power and boots again.
@@ -242,7 +242,7 @@ pub(super) enum Fault {
 
 /// Repeats a command, with a fault in the first step that has had none, until it succeeds.
 #[expect(clippy::print_stdout, reason = "a failure needs the faults before it")]
-pub(super) fn interrupt_every_step(masters: &Masters, command: &str, fault: Fault) {
+pub(crate) fn interrupt_every_step(masters: &Masters, command: &str, fault: Fault) {
     let (mut seen, mut last_fault) = (BTreeSet::new(), Instant::now());
     'runs: loop {
         let mut run = masters.start(&Vec::from_iter(

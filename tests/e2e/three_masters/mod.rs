@@ -1,7 +1,7 @@
 //! Control planes of three masters on real Kubernetes. Each takes minutes, so `tests/tiers` leaves
 //! most of them to `scripts/soak`, and limits how many run at a time.
 
-mod apply;
+pub(crate) mod apply;
 mod bare;
 mod endpoint;
 mod expired;

@@ -65,6 +65,28 @@ pub fn find_service(node: &Node, declared: &Path) -> Result<Option<FoundService>
     }))
 }
 
+/// Returns the service that these files would make up on a host. The first of them is its unit.
+pub fn service_among(files: &[ServiceFile], specifiers: &Specifiers) -> Service {
+    let name = |path: &Path| path.file_name().unwrap_or_default().display().to_string();
+    let is_drop_in = |file: &&ServiceFile| {
+        let directory = file.path.parent().map(name).unwrap_or_default();
+        directory.ends_with("service.d") && file.path.extension() == Some("conf".as_ref())
+    };
+    let mut drop_ins = Vec::from_iter(files.iter().skip(1).filter(is_drop_in));
+    drop_ins.sort_by_key(|file| name(&file.path));
+    let unit_files = files.first().into_iter().chain(drop_ins).cloned().collect();
+    let mut service = Service::of_files(unit_files, specifiers);
+    for pattern in &service.file_patterns {
+        let pattern = Path::new(pattern.trim_start_matches('-'));
+        let mut named = Vec::from_iter(files.iter().filter(|file| {
+            file.path.parent() == pattern.parent() && is_match(&name(pattern), &name(&file.path))
+        }));
+        named.sort_by_key(|file| name(&file.path));
+        service.files.extend(named.into_iter().cloned());
+    }
+    service
+}
+
 /// Reads what the specifiers in a unit's files stand for on this host.
 ///
 /// # Errors

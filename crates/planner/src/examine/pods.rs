@@ -216,9 +216,14 @@ fn put_back(master: &MasterPods, masters: &[MasterPods], lacks_manifest: bool) -
             || name.ends_with("-client")
             || path.extension() == Some("conf".as_ref())
     };
-    if has_source(master, masters)
-        || (!lacks_manifest && !master.pods.is_empty() && master.lost_files.iter().all(is_issued))
-    {
+    let are_all_issued =
+        !lacks_manifest && !master.pods.is_empty() && master.lost_files.iter().all(is_issued);
+    restore_files(has_source(master, masters) || are_all_issued)
+}
+
+/// Returns the command that puts lost files back, with a backup unless the hosts have all it needs.
+pub(super) fn restore_files(are_hosts_enough: bool) -> Fix {
+    if are_hosts_enough {
         Fix::action("etcdha restore --files-only")
     } else {
         Fix::action("etcdha restore BACKUP --identity FILE --files-only")

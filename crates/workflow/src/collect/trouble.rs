@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, pod_log};
-use etcdha_host::{probe, systemd};
+use etcdha_host::{probe, stat, systemd};
 use etcdha_inventory::{CertificateFault, EtcdSetup, Fact, HostFacts, Trouble};
-use etcdha_model::{Host, MemberSpec, Scheme};
+use etcdha_model::{Host, MemberSpec, Scheme, Topology};
 use etcdha_pki::inspect::{certificates, covers, first_certificate};
 use etcdha_plan::{data_damage, etcd_failure};
 use jiff::Timestamp;
@@ -26,7 +26,7 @@ pub(super) fn add(spec: &Cluster, member: &MemberSpec, now: Timestamp, host: &mu
     if host.data.is_not_collected() {
         host.data = member_host::data(spec, &node, setup);
     }
-    host.trouble = match setup {
+    host.trouble = match setup.filter(|it| !it.lacks_config_file()) {
         Some(setup) => Fact::read(observe(&node, member, setup, now).map(|mut trouble| {
             let has_log = host.data.known().is_some_and(|data| data.has_log);
             if has_log && host.process.is_absent() {
@@ -34,6 +34,15 @@ pub(super) fn add(spec: &Cluster, member: &MemberSpec, now: Timestamp, host: &mu
             }
             Some(trouble)
         })),
+        None if spec.topology_of(member) == Topology::External => {
+            let database = spec.data_dir(&member.name).join("member/snap/db");
+            Fact::read(stat::has_content(node.path(database)).map(|has_database| {
+                Some(Trouble {
+                    may_have_log_elsewhere: has_database,
+                    ..Trouble::default()
+                })
+            }))
+        }
         None => Fact::Known(Trouble::default()),
     };
 }

@@ -1,4 +1,6 @@
-//! `etcdha restore` for masters that have lost files, but not their data.
+//! `etcdha restore` for hosts that have lost files, but not their data.
+
+use std::collections::BTreeSet;
 
 use etcdha_model::NodeName;
 use etcdha_planner::findings::lines;
@@ -52,22 +54,27 @@ pub(super) fn run(
     if !is_demanded && is_restoring_data {
         return Ok(None);
     }
-    let losses = lost_files::find(&request, is_demanded)?;
+    let begun = unfinished.filter(|_| is_ours == Some(true));
+    let losses = lost_files::find(&request, is_demanded, begun.map(|it| &it.receipt.plan))?;
     if !is_demanded && is_ours != Some(true) && !losses.are_certain() {
         return Ok(None);
     }
     losses
         .ensure_repairable(is_restoring_data)
         .map_err(refused)?;
-    let mut backup = None;
+    let (mut backup, mut saved_cluster) = (None, None);
     if args.source.location().is_ok() {
-        let opened = source::open(&args.source, output);
-        let opened = opened.and_then(|it| source::open_files(&args.source, &it));
-        backup = opened.map_err(OpenError::into_cli_error)?;
+        let opened = source::open(&args.source, output).map_err(OpenError::into_cli_error)?;
+        saved_cluster = opened
+            .record
+            .as_ref()
+            .and_then(|it| it.cluster.id.parse().ok());
+        backup = source::open_files(&args.source, &opened).map_err(OpenError::into_cli_error)?;
     }
     let scope = Scope::cluster(&request.spec);
     ensure_unlocked(&session.run, &scope, args.change)?;
-    let planned = lost_files::plan(request, losses, backup).map_err(|error| match error {
+    let planned = lost_files::plan(request, losses, backup, saved_cluster);
+    let planned = planned.map_err(|error| match error {
         ObserveError::Refused(mut refusal) => {
             if !is_demanded {
                 refusal
@@ -92,6 +99,7 @@ async fn apply_and_report(
     output: &Output,
 ) -> Outcome {
     let (spec, masters) = (planned.spec().clone(), planned.masters.clone());
+    let (members, remaining) = (planned.members.clone(), planned.problems.clone());
     let change = Change {
         plan: planned.plan.clone(),
         args: args.change,
@@ -100,7 +108,10 @@ async fn apply_and_report(
     };
     let detail = Detail::of(session);
     let receipt = match change.confirm_phases(detail, output)? {
-        Some(Changed::Nothing) if !args.change.dry_run => None,
+        Some(Changed::Nothing) if !args.change.dry_run => {
+            change.plan.warnings().for_each(|note| output.warn(note));
+            None
+        }
         Some(_) => return Ok(ExitCode::Done),
         None => {
             let (active, guard) = change.begin(Some(Vec::new()), output)?;
@@ -131,8 +142,9 @@ async fn apply_and_report(
     };
     let report = RepairReport {
         masters,
+        members,
         summary,
-        problems,
+        problems: [remaining, problems].concat(),
         receipt,
     };
     output.emit(&report)?;
@@ -145,6 +157,7 @@ async fn apply_and_report(
 
 struct RepairReport {
     masters: Vec<NodeName>,
+    members: Vec<NodeName>,
     /// A sentence on what was seen to work, if etcd answers.
     summary: Option<String>,
     problems: Vec<String>,
@@ -159,6 +172,7 @@ impl Report for RepairReport {
         v1::FileRestoreResult {
             result: self.receipt.as_ref().map_or("unchanged", |_| "applied"),
             masters: self.masters.iter().map(ToString::to_string).collect(),
+            members: self.members.iter().map(ToString::to_string).collect(),
             problems: self.problems.clone(),
             receipt: self.receipt.clone(),
         }
@@ -168,10 +182,15 @@ impl Report for RepairReport {
         for problem in &self.problems {
             page.remark(&Style::Warn.paint("warning:"), &sanitize(problem));
         }
-        let masters = Vec::from_iter(self.masters.iter().map(NodeName::as_str)).join(", ");
+        let hosts = self
+            .masters
+            .iter()
+            .chain(&self.members)
+            .map(NodeName::as_str);
+        let hosts = Vec::from_iter(BTreeSet::from_iter(hosts)).join(", ");
         page.line(match self.receipt {
-            Some(_) => format!("The files of {masters} are back, and etcd has kept its data."),
-            None => "No master that has its data lacks a file.".to_owned(),
+            Some(_) => format!("The files of {hosts} are back, and etcd has kept its data."),
+            None => "No host that has its data lacks a file.".to_owned(),
         });
         if let Some(summary) = &self.summary {
             page.line(sanitize(summary));

@@ -234,8 +234,8 @@ pub(in crate::cli) struct RestoreClusterArgs {
     #[command(flatten)]
     common: CommonArgs,
 
-    /// Only put back files that masters have lost, and never touch etcd's data; FILE is needed only
-    /// if no other master has them
+    /// Only put back files that masters or etcd's hosts have lost, and never touch the data; FILE is
+    /// needed only if no other host has them
     #[arg(
         long,
         conflicts_with_all = ["member", "without", "replace_running", "bump_revision", "at"],

@@ -7,6 +7,7 @@ use etcdha_inventory::{CertificateFault, Fact, Inventory, Releases, Trouble};
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, Topology, bytes, shell_word};
 
 use crate::Request;
+use crate::examine::pods::{put_back_for_member, restore_files};
 use crate::examine::release_notes::change_of_release;
 use crate::findings::Fix;
 use crate::request::{CertificateRequest, Existing};
@@ -67,7 +68,7 @@ pub(super) struct Facts {
     lacks_signing_key: bool,
     /// True if its host has also lost files of the control plane.
     has_lost_more: bool,
-    /// The command that puts lost files back, if its host is a master.
+    /// The command that puts lost files back, if it can repair this host.
     put_back: Option<Fix>,
     releases: Releases,
     /// The command that gives it the minor release of its data, if it has another one.
@@ -81,7 +82,7 @@ impl Facts {
         let spec = inventory.declared.as_ref()?;
         let host = inventory.host(&member.name)?;
         let setup = host.setup.get().ok()?;
-        let data = host.data.known()?;
+        let (data, trouble) = (host.data.known()?, host.trouble.known()?);
         // Below a mounted root, the processes may be another host's.
         let runs = match &host.process {
             Fact::Known(_) if host.can_run() => Some(true),
@@ -97,8 +98,8 @@ impl Facts {
         Some(Self {
             releases,
             change_of_release,
-            is_set_up: setup.is_some(),
-            has_data: data.has_log,
+            is_set_up: setup.is_some_and(|it| !it.lacks_config_file()),
+            has_data: data.has_log || trouble.may_have_log_elsewhere,
             data_dir: data.path.clone(),
             free_bytes: data.free_bytes.known().copied(),
             runs,
@@ -109,10 +110,27 @@ impl Facts {
                 .pods
                 .known()
                 .is_some_and(|it| !it.lost_files.is_empty()),
-            put_back: crate::examine::pods::put_back_for_member(inventory, &member.name),
-            trouble: host.trouble.known()?.clone(),
+            put_back: match spec.topology_of(member) {
+                Topology::Stacked => put_back_for_member(inventory, &member.name),
+                Topology::External => put_back_for_external(inventory, spec, member),
+            },
+            trouble: trouble.clone(),
         })
     }
+}
+
+/// Returns the command that puts back an external member's files, if etcdha may start that member.
+fn put_back_for_external(
+    inventory: &Inventory,
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+) -> Option<Fix> {
+    let may_start = spec.is_static_pod(member) || spec.etcd.service.manage;
+    let mut setups = inventory.hosts.iter().filter_map(|host| host.setup.known());
+    let has_model = setups.any(|it| !it.lacks_config_file());
+    let can_sign = !spec.etcd.has_tls() || !inventory.signing_key.is_absent();
+    (may_start && inventory.host(&member.name)?.can_run())
+        .then(|| restore_files(has_model && can_sign))
 }
 
 /// Returns a release of this minor one: if possible, one that the cluster has or had in use.
@@ -239,13 +257,13 @@ fn lost_address(member: &MemberSpec, address: IpAddr) -> (String, Remedy) {
 fn put_back_start_file(member: &MemberSpec, facts: &Facts) -> Fix {
     let name = &member.name;
     match (&facts.put_back, facts.is_kubeadms) {
-        (Some(fix), true) => fix.clone(),
+        (Some(fix), _) => fix.clone(),
         (None, true) => Fix::action(format!(
             "on {name}, put /etc/kubernetes/manifests/etcd.yaml back, or write it again with the \
              configuration that the cluster was created with: kubeadm init phase etcd local \
              --config FILE"
         )),
-        (_, false) => Fix::action(format!(
+        (None, false) => Fix::action(format!(
             "on {name}, put the manifest or unit of etcd back, and start it"
         )),
     }

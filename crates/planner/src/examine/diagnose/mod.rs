@@ -78,7 +78,12 @@ pub fn diagnose_outage(inventory: &Inventory) -> Vec<Diagnosis> {
 pub(super) fn are_all_bare(inventory: &Inventory) -> bool {
     etcd_members(inventory).all(|member| {
         inventory.host(&member.name).is_some_and(|host| {
-            host.setup.is_absent() && host.data.known().is_some_and(|data| !data.has_log)
+            host.setup.is_absent()
+                && host.data.known().is_some_and(|data| !data.has_log)
+                && host
+                    .trouble
+                    .known()
+                    .is_none_or(|it| !it.may_have_log_elsewhere)
         })
     })
 }

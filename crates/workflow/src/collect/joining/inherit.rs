@@ -93,7 +93,8 @@ pub(super) fn inherited(
     }))
 }
 
-fn copied(
+/// Returns a peer's service with the addresses and paths of `member`, but not yet with its identity.
+pub(crate) fn copied(
     spec: &Cluster,
     (peer, etcd): &(&MemberSpec, EtcdService),
     member: &MemberSpec,
@@ -122,15 +123,24 @@ fn copied(
     if let Some(drop_ins) = units.get_mut(1..) {
         drop_ins.sort_by(|a, b| a.path.file_name().cmp(&b.path.file_name()));
     }
+    let specifiers = specifiers(&spec.node(member), &etcd.service.specifiers.unit, units)?;
+    Ok(etcd.on_host(specifiers, &replacements(spec, peer, member)))
+}
+
+/// Returns the address and the paths in a peer's files, each with what `member` has in its place.
+pub(crate) fn replacements(
+    spec: &Cluster,
+    peer: &MemberSpec,
+    member: &MemberSpec,
+) -> Vec<(String, String)> {
     let mut replacements = vec![(peer.address.to_string(), member.address.to_string())];
     for kind in CertificateKind::ALL {
-        let [old, new] = [*peer, member].map(|node| pair_in(&spec.pki.host_dir, spec, node, kind));
+        let [old, new] = [peer, member].map(|node| pair_in(&spec.pki.host_dir, spec, node, kind));
         let paths = [(old.cert, new.cert), (old.key, new.key)];
         replacements
             .extend(paths.map(|(old, new)| (old.display().to_string(), new.display().to_string())));
     }
-    let specifiers = specifiers(&spec.node(member), &etcd.service.specifiers.unit, units)?;
-    Ok(etcd.on_host(specifiers, &replacements))
+    replacements
 }
 
 fn is_rendered(found: &FoundEtcdService, member: &MemberSpec) -> bool {

@@ -1,6 +1,6 @@
 //! Collects the facts about the hosts that are to join, and about the CA that signs for them.
 
-mod inherit;
+pub(crate) mod inherit;
 mod links;
 mod shared_files;
 

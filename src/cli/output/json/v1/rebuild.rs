@@ -37,6 +37,8 @@ pub struct FileRestoreResult {
     pub result: &'static str,
     /// The masters that have got files, or whose programs were restarted.
     pub masters: Vec<String>,
+    /// The hosts of an external etcd that have got files, or whose members were started.
+    pub members: Vec<String>,
     /// Everything that is still wrong.
     pub problems: Vec<String>,
     /// The path of the receipt.

@@ -9,10 +9,11 @@ use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{ClusterId, MemberSpec, NodeName, RefusalId, Topology, some_of};
-use etcdha_plan::{KUBELET_CONF, SET_ASIDE, is_lost};
+use etcdha_plan::{KUBELET_CONF, Plan, SET_ASIDE, is_lost};
 use etcdha_planner::credentials::ADMIN_CONF;
 
 use super::super::progress::cluster_of;
+use super::external;
 use crate::Refusal;
 use crate::apply::ApplyRequest;
 use crate::collect::pods::present_and_missing;
@@ -54,7 +55,9 @@ const OTHER_MEMBER_FILES: [&str; 4] = [
 pub struct Losses {
     /// The masters that have been set up, and still have their data if etcd is stacked.
     pub(super) masters: Vec<Master>,
-    /// The masters that could not be read.
+    /// The members of an external etcd, if they are to be repaired too.
+    pub(super) members: Vec<external::Member>,
+    /// The hosts that could not be read.
     pub(super) unreachable: Vec<NodeName>,
     /// True if an interrupted run is continued, which may not have started the programs yet.
     pub(super) is_continued: bool,
@@ -81,11 +84,15 @@ pub(super) struct Master {
     has_manifests_aside: bool,
 }
 
-/// Reads the masters.
+/// Reads the hosts. `unfinished` is the plan of an earlier run of this command that has not ended.
 ///
 /// # Errors
 /// A host that answers can't be read.
-pub fn find(request: &ApplyRequest, is_demanded: bool) -> Result<Losses, FileError> {
+pub fn find(
+    request: &ApplyRequest,
+    is_demanded: bool,
+    unfinished: Option<&Plan>,
+) -> Result<Losses, FileError> {
     let spec = &request.spec;
     let found = parallel_map(spec.control_planes(), |member| {
         let is_usable = spec.host(member).can_run() && identity::ensure(spec, [member]).is_ok();
@@ -94,6 +101,7 @@ pub fn find(request: &ApplyRequest, is_demanded: bool) -> Result<Losses, FileErr
     });
     let mut losses = Losses {
         masters: Vec::new(),
+        members: Vec::new(),
         unreachable: Vec::new(),
         is_continued: request.is_continued,
         is_demanded,
@@ -102,6 +110,20 @@ pub fn find(request: &ApplyRequest, is_demanded: bool) -> Result<Losses, FileErr
         match found {
             Ok(master) => losses.masters.extend(master?),
             Err(name) => losses.unreachable.push(name),
+        }
+    }
+    let begun = unfinished.map(Plan::targets).unwrap_or_default();
+    let is_included = |member: &&MemberSpec| {
+        (is_demanded || unfinished.is_some()) && spec.topology_of(member) == Topology::External
+    };
+    for (name, found) in parallel_map(spec.etcd_members().filter(is_included), |member| {
+        let is_continued = begun.contains(&(&member.name).into());
+        (&member.name, external::observe(spec, member, is_continued))
+    }) {
+        match found? {
+            Some(member) => losses.members.push(member),
+            None if losses.unreachable.contains(name) => {}
+            None => losses.unreachable.push(name.clone()),
         }
     }
     Ok(losses)
@@ -176,7 +198,7 @@ fn observe(request: &ApplyRequest, member: &MemberSpec) -> Result<Option<Master>
 }
 
 /// Returns true for a mount point that the kubelet or the runtime gives every container.
-fn is_kubelets(mount_point: &Path) -> bool {
+pub(super) fn is_kubelets(mount_point: &Path) -> bool {
     let managed = ["/dev", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
     managed.iter().any(|it| mount_point.starts_with(it))
 }
@@ -277,9 +299,8 @@ impl Losses {
             let fix = "finish it: etcdha resume; or take it back: etcdha undo";
             return Err(Refusal::new(RefusalId::UnfinishedRun, what, fix));
         }
-        if self.masters.is_empty() {
-            let what =
-                "no master that can be reached has a kubelet's configuration and etcd's data";
+        if self.masters.is_empty() && !self.members.iter().any(|it| it.has_database) {
+            let what = "etcdha can reach and control no master or member that has its data";
             let fix = "if all masters are lost: etcdha restore BACKUP --identity FILE; otherwise \
                        etcdha doctor says what is wrong";
             return Err(Refusal::new(RefusalId::HostUnexpected, what, fix));
@@ -348,6 +369,7 @@ mod tests {
     fn losses(masters: Vec<Master>) -> Losses {
         Losses {
             masters,
+            members: Vec::new(),
             unreachable: Vec::new(),
             is_continued: false,
             is_demanded: false,

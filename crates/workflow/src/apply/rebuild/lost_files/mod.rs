@@ -1,16 +1,19 @@
-//! `restore` on masters that have lost files but not their data: it puts those files back.
+//! `restore` on hosts that have lost files but not their data: it puts those files back.
 //!
 //! `losses.rs` finds what each master lacks, `sources.rs` finds who still has it, and `phase.rs` plans.
+//! `external/` adds the hosts of an external etcd to those phases.
 //!
 //! Invariant: no step touches a data directory, and a member is started only on a host that has its
 //! data.
 
+mod external;
 mod losses;
 mod phase;
 mod sources;
 
-use etcdha_model::{NodeName, RefusalId, some_of};
+use etcdha_model::{ClusterId, NodeName, RefusalId, some_of};
 use etcdha_plan::{Events, Plan};
+use external::{Backup, ExternalRepair};
 pub use losses::{Losses, find};
 use phase::Phase;
 pub(super) use phase::restart;
@@ -30,6 +33,7 @@ pub struct Repair {
     request: ApplyRequest,
     losses: Losses,
     sources: Sources,
+    external: ExternalRepair,
 }
 
 /// All that is going to be done.
@@ -38,11 +42,16 @@ pub struct PlannedRepair {
     pub plan: Plan,
     /// The masters that get files, or whose programs restart to see them.
     pub masters: Vec<NodeName>,
+    /// The same for the hosts of an external etcd.
+    pub members: Vec<NodeName>,
+    /// What is going to remain wrong.
+    pub problems: Vec<String>,
     repair: Repair,
     phases: Vec<(Phase, PlannedPhase<()>)>,
 }
 
-/// Finds a source for every lost file, plans all phases, and changes nothing.
+/// Finds a source for every lost file, plans all phases, and changes nothing. `saved_cluster` is the
+/// cluster that the backup's record names.
 ///
 /// # Errors
 /// A host can't be read, or a file can't be had, or its source belongs to another cluster.
@@ -50,7 +59,13 @@ pub fn plan(
     mut request: ApplyRequest,
     losses: Losses,
     backup: Option<OpenedFiles>,
+    saved_cluster: Option<ClusterId>,
 ) -> Result<PlannedRepair, ObserveError> {
+    let saved = backup.as_ref().map(|files| Backup {
+        files,
+        cluster: saved_cluster,
+    });
+    let external = ExternalRepair::new(&request.spec, &losses.members, saved)?;
     let sources = Sources::read(&request.spec, &losses, backup)?;
     let mut spec = request.spec.clone();
     sources.locate_etcd_ca(&mut spec, &losses);
@@ -59,6 +74,7 @@ pub fn plan(
         request,
         losses,
         sources,
+        external,
     };
     let (mut plan, mut phases) = (Plan::default(), Vec::new());
     for phase in phase::ALL {
@@ -72,53 +88,69 @@ pub fn plan(
     let cluster = &repair.request.spec.name;
     plan.headline = format!("put back the lost files of cluster {cluster}");
     if !plan.is_empty() {
-        plan.differences = repair.losses.sentences();
+        plan.differences = [repair.external.sentences(), repair.losses.sentences()].concat();
         plan.differences.push(
             "etcd's data is left alone. To replace it with a backup, add --replace-running."
                 .to_owned(),
         );
     }
-    let members = repair.request.spec.etcd_members().count();
-    let others = repair
-        .losses
-        .masters
-        .iter()
-        .filter(|it| !it.outdated.contains(&"etcd"));
-    let others = others.count();
-    if others < repair.losses.masters.len() && others * 2 <= members {
-        let note =
-            "Too few members keep running while etcd restarts, so the API is away meanwhile.";
-        plan.notes.push(note.to_owned());
-    }
-    let unreachable = some_of(repair.losses.unreachable.iter().map(NodeName::as_str));
-    if !unreachable.is_empty() {
-        let note =
-            format!("These masters can't be reached by ssh, and were not checked: {unreachable}.");
-        plan.notes.push(note);
-    }
+    plan.notes.extend(repair.warnings());
+    let no_quorum = "too few members are known to run for a quorum, so those that were repaired \
+                     could not be tried; fix: etcdha doctor says what to do";
     Ok(PlannedRepair {
         plan,
         masters,
+        members: repair.external.names(),
+        problems: Vec::from_iter(
+            repair
+                .external
+                .stays_without_quorum()
+                .then(|| no_quorum.to_owned()),
+        ),
         repair,
         phases,
     })
 }
 
-/// Returns the refusal for something that neither another master nor the backup has.
-fn not_available(master: &NodeName, what: &str, has_backup: bool) -> Refusal {
+impl Repair {
+    fn warnings(&self) -> Vec<String> {
+        let (masters, mut warnings) = (&self.losses.masters, Vec::new());
+        let others = masters
+            .iter()
+            .filter(|it| !it.outdated.contains(&"etcd"))
+            .count();
+        let members = self.request.spec.etcd_members().count();
+        if (others < masters.len() && others * 2 <= members) || self.external.interrupts_quorum() {
+            let warning =
+                "Too few members keep running while etcd restarts, so the API is away meanwhile.";
+            warnings.push(warning.to_owned());
+        }
+        let unreachable = some_of(self.losses.unreachable.iter().map(NodeName::as_str));
+        if !unreachable.is_empty() {
+            warnings.push(format!(
+                "These hosts were not checked, because etcdha can't reach them by ssh or may not \
+                 start etcd there: {unreachable}."
+            ));
+        }
+        warnings
+    }
+}
+
+/// Returns the refusal for something that neither another host nor the backup has.
+fn not_available(host: &NodeName, what: &str, has_backup: bool) -> Refusal {
     let (sources, fix) = if has_backup {
         (
-            "neither another master nor the backup has",
+            "neither another host nor the backup has",
             "name another backup, or put your own copy back",
         )
     } else {
         (
-            "no other master has",
+            "no other host has",
             "name a backup that was saved with a recipient: etcdha restore BACKUP --identity FILE \
              --files-only; without one, see docs/emergency/files-lost.md",
         )
     };
-    let what = format!("{master} needs {what}, which {sources}");
+    let what = format!("{host} needs {what}, which {sources}");
     Refusal::new(RefusalId::SharedFileMissing, what, fix)
 }
 

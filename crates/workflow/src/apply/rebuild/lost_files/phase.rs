@@ -24,15 +24,15 @@ use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 use etcdha_planner::member_files::MANIFEST_MODE;
 
 use super::super::{files, first_master};
-use super::Repair;
 use super::losses::{KUBECONFIGS, Master, lacking_for_member};
 use super::sources::{Source, Sources};
+use super::{Repair, not_available};
 use crate::ObserveError;
 use crate::apply::create::etcd::observe_certificates;
 use crate::apply::create::observe::{expected_facts, observe_nodes};
 use crate::apply::newcomers;
 use crate::certs::generate;
-use crate::hosts::ca_location::ca_files;
+use crate::hosts::ca_location::{ca_files, on_node};
 use crate::hosts::kubelet;
 use crate::hosts::pod_files::{certificates_dir, lacking_files};
 use crate::run::phases::{self, PlannedPhase};
@@ -69,15 +69,22 @@ impl Phase {
         repair: &Repair,
         is_prediction: bool,
     ) -> Result<PlannedPhase<()>, ObserveError> {
-        let for_each = |steps_of: &dyn Fn(&Master) -> Result<Vec<Step>, ObserveError>| {
-            let steps = repair.losses.repaired().map(steps_of);
-            Ok::<_, ObserveError>(of_steps(steps.collect::<Result<Vec<_>, _>>()?.concat()))
-        };
-        let mut authority = None;
+        let (spec, external) = (&repair.request.spec, &repair.external);
+        let for_each =
+            |mut steps: Vec<Step>,
+             steps_of: &dyn Fn(&Master) -> Result<Vec<Step>, ObserveError>| {
+                for master in repair.losses.repaired() {
+                    steps.extend(steps_of(master)?);
+                }
+                Ok::<_, ObserveError>(of_steps(steps))
+            };
+        let (mut authority, mut access) = (None, None);
         let (headline, mut plan) = match self {
             Self::SharedFiles => (
-                "put the CAs and keys back",
-                for_each(&|master| shared_files(repair, master))?,
+                "put the shared files back",
+                for_each(external.shared_files()?, &|master| {
+                    shared_files(repair, master)
+                })?,
             ),
             Self::EtcdCertificates => {
                 let plan;
@@ -85,18 +92,31 @@ impl Phase {
                 ("issue etcd's certificates", plan)
             }
             Self::OwnFiles => (
-                "write the masters' own files",
-                for_each(&|master| own_files(repair, master))?,
+                "set up each host's own files",
+                for_each(external.own_files(spec)?, &|master| {
+                    own_files(repair, master)
+                })?,
             ),
             Self::Start => {
+                let of_etcd = external.start(spec, repair.request.add.wait_seconds)?;
                 if !is_prediction {
                     ensure_complete(repair)?;
+                    access = (!of_etcd.is_empty())
+                        .then(|| repair.request.etcd())
+                        .transpose()?;
                 }
-                ("start the control plane", of_steps(start(repair)?))
+                let of_masters = start(repair)?;
+                let headline = if of_masters.is_empty() {
+                    "let etcd serve again"
+                } else {
+                    "start the control plane"
+                };
+                (headline, of_steps([of_etcd, of_masters].concat()))
             }
         };
         headline.clone_into(&mut plan.headline);
         let context = Context {
+            access,
             authority,
             ..repair.request.context_for(&plan)
         };
@@ -251,7 +271,10 @@ fn shared_files(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveEr
 
 /// Returns the steps that remove the empty ones of these files, so that no later step has to
 /// overwrite anything.
-fn remove_empty(node: &Node, paths: &BTreeSet<PathBuf>) -> Result<Vec<Action>, FileError> {
+pub(super) fn remove_empty(
+    node: &Node,
+    paths: &BTreeSet<PathBuf>,
+) -> Result<Vec<Action>, FileError> {
     let mut actions = Vec::new();
     for path in paths {
         if stat::is_empty_file(node.path(path))? {
@@ -291,31 +314,40 @@ fn etcd_certificates(
     repair: &Repair,
     is_prediction: bool,
 ) -> Result<(Plan, Option<CertificateAuthority>), ObserveError> {
-    let (spec, mut masters) = (&repair.request.spec, Vec::new());
-    let mut has_empty_files = false;
+    let (spec, external) = (&repair.request.spec, &repair.external);
+    let mut nodes = Vec::from_iter(external.uncertified().cloned());
+    let mut has_to_wait = external.delays_certificates(spec)?;
     for master in repair.losses.repaired() {
         let lost = lacking(repair, master)?.of_etcd;
-        has_empty_files |= !remove_empty(&spec.node(&master.member), &lost)?.is_empty();
+        has_to_wait |= !remove_empty(&spec.node(&master.member), &lost)?.is_empty();
         if !lost.is_empty() {
-            masters.push(master);
+            nodes.push(master.member.name.clone());
         }
     }
-    let Some(first) = masters.first() else {
+    let Some(first) = nodes.first() else {
         return Ok(Default::default());
     };
     let ca = ca_files(&spec.pki);
-    let is_there = |path| stat::has_content(spec.hosts.resolve(path)).unwrap_or(false);
+    let is_there = |path: &Path| {
+        (is_prediction && external.restores(spec, path))
+            || stat::has_content(spec.hosts.resolve(path)).unwrap_or(false)
+    };
     if !is_there(&ca.key) || !is_there(&ca.cert) {
         if is_prediction && repair.sources.etcd_ca_paths().is_some() {
             return Ok(Default::default());
         }
         let what = format!("the key of etcd's CA, {}", ca.key.display());
-        return Err(repair.sources.lacking(first, &what).into());
+        let mut refusal = not_available(first, &what, repair.sources.backup.is_some());
+        if on_node(spec, &ca.key).is_none() {
+            refusal.what = format!("{first} needs {what}, which is not on this machine");
+            "put it there; etcdha snapshot extract gets it from a backup"
+                .clone_into(&mut refusal.fix);
+        }
+        return Err(refusal.into());
     }
-    if is_prediction && has_empty_files {
+    if is_prediction && has_to_wait {
         return Ok(Default::default());
     }
-    let nodes = masters.iter().map(|it| it.member.name.clone()).collect();
     let (certs, found) = observe_certificates(&repair.request, spec, nodes)?;
     Ok((generate::plan(&certs, &found.observed)?, found.authority))
 }
@@ -372,7 +404,7 @@ fn own_files(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveError
         .collect())
 }
 
-fn write_manifest(path: &str, contents: String) -> Action {
+pub(super) fn write_manifest(path: &str, contents: String) -> Action {
     Action::WriteFile(WriteFile {
         what: path.to_owned(),
         path: path.into(),
@@ -430,12 +462,16 @@ fn ensure_complete(repair: &Repair) -> Result<(), ObserveError> {
     for master in repair.losses.repaired() {
         let found = lacking(repair, master)?;
         if let Some(path) = found.of_etcd.union(&found.shared).next() {
-            let what = format!("{} still lacks {}", master.member.name, path.display());
-            let fix = "put that file there, and run this command again";
-            return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
+            return Err(still_lacks(&master.member.name, path).into());
         }
     }
-    Ok(())
+    repair.external.ensure_complete()
+}
+
+pub(super) fn still_lacks(host: &NodeName, path: &Path) -> Refusal {
+    let what = format!("{host} still lacks {}", path.display());
+    let fix = "put that file there, and run this command again";
+    Refusal::new(RefusalId::SharedFileMissing, what, fix)
 }
 
 /// The masters that are out of service restart together, because their members may need each other.
@@ -498,7 +534,8 @@ pub(in crate::apply::rebuild) fn restart(
 fn waits(repair: &Repair, master: &Master) -> Vec<Step> {
     let (spec, member) = (&repair.request.spec, &master.member);
     let with_data = repair.losses.masters.len();
-    if master.cluster_id.is_some() && with_data * 2 <= spec.etcd_members().count() {
+    let lacks_members = master.cluster_id.is_some() && with_data * 2 <= spec.etcd_members().count();
+    if lacks_members || repair.external.stays_without_quorum() {
         return Vec::new();
     }
     let deadline_seconds = repair.request.add.wait_seconds;

@@ -1,0 +1,254 @@
+//! Makes the manifest, or the files of the service, that a member has lost. The model is another
+//! member, or else the one in the backup, and is adapted as for a member that joins.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin};
+use etcdha_host::node::{Node, service_among, service_file, specifiers};
+use etcdha_host::stat;
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
+use etcdha_manifest::etcd_edit::{FlagChanges, pod_with};
+use etcdha_manifest::{ClusterState, EtcdService, is_unit_of, render_unit};
+use etcdha_model::systemd::ServiceFile;
+use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, RefusalId, file_text, replace_word};
+use etcdha_planner::member_files::{supervisor_file, unit_config};
+
+use super::super::not_available;
+use super::members::Member;
+use crate::collect::joining::inherit::{copied, replacements};
+use crate::hosts::etcd_service;
+use crate::snapshot::files::OpenedFiles;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// What starts a member once its files are back.
+pub(super) struct StartFiles {
+    pub(super) setup: EtcdSetup,
+    /// The files to write, in that order.
+    pub(super) lost: Vec<ServiceFile>,
+    pub(super) uses_backup: bool,
+}
+
+/// The files of one member, of which the first is its manifest or unit.
+struct Model<'a> {
+    member: &'a MemberSpec,
+    files: Vec<ServiceFile>,
+}
+
+pub(super) fn of(
+    spec: &Cluster,
+    member: &Member,
+    all: &[Member],
+    backup: Option<&OpenedFiles>,
+) -> Result<StartFiles, ObserveError> {
+    if let Some(setup) = &member.setup {
+        return Ok(StartFiles {
+            setup: setup.clone(),
+            lost: Vec::new(),
+            uses_backup: false,
+        });
+    }
+    let is_pod = spec.is_static_pod(&member.spec);
+    let of_peer = model_among(all, is_pod)?;
+    let uses_backup = of_peer.is_none();
+    let Some(model) = of_peer.or_else(|| model_in(spec, backup?, is_pod)) else {
+        let path = supervisor_file(spec, &member.spec);
+        let what = format!("a model for {} and its settings", path.display());
+        return Err(not_available(&member.spec.name, &what, backup.is_some()).into());
+    };
+    let (setup, lost) = if is_pod {
+        manifest(spec, member, model)?
+    } else {
+        service(spec, member, &model)?
+    };
+    let name = setup.value("name");
+    if lost.is_empty() || name.is_some_and(|it| it != member.spec.etcd_name()) {
+        let why = "the files that are there do not describe this member";
+        return Err(impossible(member, why).into());
+    }
+    Ok(StartFiles {
+        setup,
+        lost,
+        uses_backup,
+    })
+}
+
+fn model_among(all: &[Member], is_pod: bool) -> Result<Option<Model<'_>>, ObserveError> {
+    for peer in all.iter().filter(|it| it.has_database) {
+        let Some(setup) = peer.setup.as_ref().filter(|it| it.unit.is_none() == is_pod) else {
+            continue;
+        };
+        let files = match &setup.service {
+            Some(service) => service.files().cloned().collect(),
+            None => Vec::from_iter(service_file(&peer.node, &setup.path)?),
+        };
+        let member = &peer.spec;
+        return Ok(Some(Model { member, files }));
+    }
+    Ok(None)
+}
+
+fn model_in<'a>(spec: &'a ClusterSpec, backup: &OpenedFiles, is_pod: bool) -> Option<Model<'a>> {
+    let host = backup.saved.host(Origin::Etcd)?;
+    let mut members = spec.members.iter().chain(&spec.absent);
+    let member = members.find(|it| it.etcd_name() == host.name)?;
+    let of_cas = || host.etcd_ca.iter().flatten().chain(&host.peer_ca_key);
+    let files = backup
+        .of(Origin::Etcd)
+        .filter(|file| file.purpose == FilePurpose::Model && of_cas().all(|it| it != file.path));
+    let files = Vec::from_iter(files.map(|file| ServiceFile {
+        path: file.path.to_owned(),
+        mode: file.mode,
+        text: file_text(file.contents),
+    }));
+    // The addresses of a member that has moved since could not be replaced.
+    let has_moved = !host.addresses.is_empty() && !host.addresses.contains(&member.address);
+    let fits = !has_moved && files.first()?.path.starts_with(MANIFEST_DIR) == is_pod;
+    fits.then_some(Model { member, files })
+}
+
+fn impossible(member: &Member, why: impl std::fmt::Display) -> Refusal {
+    let name = &member.spec.name;
+    let what = format!("the files that start etcd on {name} can't be written: {why}");
+    let fix = "if one of them is damaged, move it away; otherwise put your own copy back. Then run \
+               this command again";
+    Refusal::new(RefusalId::ManifestImpossible, what, fix)
+}
+
+fn initial_cluster(spec: &ClusterSpec) -> Vec<(String, PeerUrl)> {
+    let entry = |member: &MemberSpec| (member.etcd_name().to_owned(), spec.peer_url(member));
+    spec.etcd_members().map(entry).collect()
+}
+
+fn manifest(
+    spec: &Cluster,
+    member: &Member,
+    model: Model<'_>,
+) -> Result<(EtcdSetup, Vec<ServiceFile>), ObserveError> {
+    let (old, new) = (model.member, &member.spec);
+    let no_pod = || impossible(member, format!("{} has no pod of etcd", old.name));
+    let mut file = model.files.into_iter().next().ok_or_else(no_pod)?;
+    if old.name != new.name {
+        let data_dir = |it: &MemberSpec| spec.data_dir(&it.name).display().to_string();
+        let mut words = replacements(spec, old, new);
+        words.push((data_dir(old), data_dir(new)));
+        let extra = old.extra_addresses.iter().zip(&new.extra_addresses);
+        words.extend(extra.map(|(old, new)| (old.to_string(), new.to_string())));
+        for (old, new) in &words {
+            file.text = replace_word(&file.text, old, new);
+        }
+        let entries = initial_cluster(spec).into_iter();
+        let entries = Vec::from_iter(entries.map(|(name, url)| format!("{name}={url}")));
+        let identity = [
+            ("name", new.etcd_name().to_owned()),
+            ("advertise-client-urls", spec.client_url(new).to_string()),
+            (
+                "initial-advertise-peer-urls",
+                spec.peer_url(new).to_string(),
+            ),
+            ("initial-cluster", entries.join(",")),
+            ("initial-cluster-state", "existing".to_owned()),
+        ];
+        let changes = identity.map(|(flag, value)| (flag.to_owned(), Some(value)));
+        let edited = pod_with(&file.text, &FlagChanges::from_iter(changes));
+        file.text = edited.map_err(|why| impossible(member, why))?;
+    }
+    let setup = EtcdSetup::of_manifest(file.path.clone(), &file.text).ok_or_else(no_pod)?;
+    let is_lost = own_file(&member.node, &file.path)?.is_none();
+    Ok((setup, Vec::from_iter(is_lost.then_some(file))))
+}
+
+/// Returns a file that the host still has. A link to `/dev/null` reads as empty, but is not lost.
+fn own_file(node: &Node, path: &Path) -> Result<Option<ServiceFile>, ObserveError> {
+    if stat::is_empty_file(node.path(path))? {
+        return Ok(None);
+    }
+    Ok(service_file(node, path)?)
+}
+
+/// Returns the service that these files would be on a host.
+fn compose(
+    spec: &Cluster,
+    node: &Node,
+    files: &[ServiceFile],
+) -> Result<EtcdService, ObserveError> {
+    let unit = spec.etcd.service.unit.file_name().unwrap_or_default();
+    let mut etcd = EtcdService {
+        service: service_among(files, &specifiers(node, &unit.to_string_lossy(), files)?),
+        config: None,
+    };
+    if etcd.is_behind_script() {
+        etcd.service.set_script_arguments(None);
+    }
+    let config = etcd.config_path();
+    etcd.config = files
+        .iter()
+        .find(|it| Some(&it.path) == config.as_ref())
+        .cloned();
+    Ok(etcd)
+}
+
+fn service(
+    spec: &Cluster,
+    member: &Member,
+    model: &Model<'_>,
+) -> Result<(EtcdSetup, Vec<ServiceFile>), ObserveError> {
+    let mut wanted = compose(spec, &member.node, &model.files)?;
+    if model.member.name != member.spec.name {
+        wanted = adapted(spec, member, model.member, wanted)?;
+    }
+    let own = etcd_service::find(&member.node, &spec.etcd.service.unit)?;
+    // A package's unit takes effect when the one that replaced it is lost, so that one is no model.
+    let unit = wanted
+        .files()
+        .next()
+        .map(|it| it.path.clone())
+        .unwrap_or_default();
+    let own = own.filter(|it| it.path == unit);
+    let (mut files, mut lost) = (Vec::new(), Vec::new());
+    for file in wanted.files() {
+        let present = own_file(&member.node, &file.path)?;
+        if present.is_none() && !file.text.is_empty() {
+            // The unit comes last, so that a killed run leaves none without the files that it names.
+            lost.insert(0, file.clone());
+        }
+        files.push(present.unwrap_or_else(|| file.clone()));
+    }
+    for file in own.iter().flat_map(|it| it.etcd.files()) {
+        if files.iter().all(|it| it.path != file.path) {
+            files.push(file.clone());
+        }
+    }
+    let etcd = compose(spec, &member.node, &files)?;
+    etcd.settings().map_err(|why| impossible(member, why))?;
+    Ok((EtcdSetup::of_service(unit, etcd), lost))
+}
+
+fn adapted(
+    spec: &Cluster,
+    member: &Member,
+    peer: &MemberSpec,
+    service: EtcdService,
+) -> Result<EtcdService, ObserveError> {
+    let mut config = unit_config(
+        spec,
+        &member.spec,
+        initial_cluster(spec),
+        ClusterState::Existing,
+    );
+    if let Some(ca) = EtcdSetup::of_service(PathBuf::new(), service.clone()).separate_peer_ca() {
+        ca.clone_into(&mut config.etcd.pki.peer_trusted_ca);
+    }
+    let copy = copied(spec, &(peer, service), &member.spec, None)?;
+    let mut copy = copy
+        .for_member(&config.etcd)
+        .map_err(|why| impossible(member, why))?;
+    // etcdha recognizes its own units by the member's name in them.
+    if let Some(unit) = copy.service.unit_files.first_mut()
+        && is_unit_of(&unit.text, &peer.name)
+    {
+        unit.text = render_unit(&config)
+            .map_err(|why| impossible(member, why))?
+            .unit;
+    }
+    Ok(copy)
+}

@@ -1,0 +1,135 @@
+//! `restore --files-only` on the hosts of an external etcd, which keep every write.
+
+use super::fixture::{Installed, NAMES, assert_has, etcdha, shell};
+use super::layouts::{Layout, UNIT};
+use super::rebuild::{assert_revoked, back_up, discovered, with_revocation_list};
+use crate::guide::words;
+use crate::three_masters::apply::{Fault, interrupt_every_step};
+
+const FROM_PEERS: &str = "restore --files-only --yes";
+const FROM_BACKUP: &str = "restore backups/ --identity backup.key --files-only --yes";
+
+/// Deletes all of a member's files but its data.
+fn lose_files(cluster: &Installed, name: &str) {
+    let settings = cluster.layout.settings_file();
+    let script = format!("rm -rf {UNIT} {settings} /etc/etcd /etc/ssl/etcd /etc/kubernetes");
+    shell(cluster.hosts.host(name), &script);
+}
+
+fn stop(cluster: &Installed, name: &str) {
+    shell(cluster.hosts.host(name), "systemctl disable --now etcd");
+}
+
+fn doctor(cluster: &Installed) -> String {
+    let output = cluster.hosts.etcdha(&words("doctor -o json")).output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
+/// The files must also be enough for a start after a power cut.
+fn assert_whole(cluster: &Installed) {
+    etcdha(&cluster.hosts, 0, "status");
+    assert_has(&etcdha(&cluster.hosts, 0, FROM_PEERS), "No host that has");
+    for host in NAMES.map(|name| cluster.hosts.host(name)) {
+        host.power_off().unwrap();
+        host.power_on().unwrap();
+    }
+    cluster.assert_word("second");
+}
+
+fn from_peers_and_from_the_backup(cluster: &Installed) {
+    let hosts = &cluster.hosts;
+    back_up(cluster);
+    cluster.etcdctl("e1", "put word second");
+    let process = || {
+        hosts
+            .host("e3")
+            .check(&words("pgrep -x etcd"))
+            .unwrap()
+            .stdout
+    };
+    let running = process();
+
+    stop(cluster, "e2");
+    lose_files(cluster, "e2");
+    assert_has(&doctor(cluster), "etcdha restore --files-only");
+    lose_files(cluster, "e3");
+    assert_has(
+        &etcdha(hosts, 0, FROM_PEERS),
+        "The files of e2, e3 are back",
+    );
+    assert_eq!(process(), running);
+    cluster.assert_word("second");
+
+    for name in NAMES {
+        stop(cluster, name);
+        lose_files(cluster, name);
+    }
+    assert_has(
+        &doctor(cluster),
+        "restore BACKUP --identity FILE --files-only",
+    );
+    assert_has(&etcdha(hosts, 3, FROM_PEERS), "[shared-file-missing]");
+    etcdha(hosts, 0, FROM_BACKUP);
+    assert_whole(cluster);
+}
+
+#[test]
+fn of_kubespray() {
+    from_peers_and_from_the_backup(&discovered(Layout::Kubespray));
+}
+
+#[test]
+fn of_kubeasz() {
+    from_peers_and_from_the_backup(&discovered(Layout::Kubeasz));
+}
+
+#[test]
+fn of_etcdadm() {
+    from_peers_and_from_the_backup(&discovered(Layout::Etcdadm));
+}
+
+#[test]
+fn of_debian() {
+    from_peers_and_from_the_backup(&discovered(Layout::Debian));
+}
+
+#[test]
+fn of_a_configuration_file() {
+    from_peers_and_from_the_backup(&discovered(Layout::ConfigFile));
+}
+
+#[test]
+fn of_a_script_with_a_ca_for_peers_and_a_revocation_list() {
+    let cluster = with_revocation_list();
+    from_peers_and_from_the_backup(&cluster);
+    assert_revoked(&cluster);
+}
+
+#[test]
+fn a_backup_with_an_earlier_ca_is_refused_before_any_change() {
+    let cluster = discovered(Layout::Kubespray);
+    let (hosts, e1) = (&cluster.hosts, cluster.hosts.host("e1"));
+    back_up(&cluster);
+    etcdha(hosts, 0, "certs rotate-ca --yes");
+    shell(e1, "rm -r /etc/ssl/etcd");
+    assert_has(&etcdha(hosts, 3, FROM_PEERS), "the key of etcd's CA");
+    assert_has(&etcdha(hosts, 3, FROM_BACKUP), "another etcd CA than e2");
+    assert!(!e1.path("/etc/ssl/etcd").exists());
+}
+
+#[test]
+fn killed_in_every_step_the_same_command_finishes() {
+    let cluster = discovered(Layout::ConfigFile);
+    let hosts = &cluster.hosts;
+    back_up(&cluster);
+    cluster.etcdctl("e1", "put word second");
+    stop(&cluster, "e1");
+    lose_files(&cluster, "e1");
+    shell(
+        hosts.host("e2"),
+        "truncate -s 0 /etc/etcd/etcd.yml /etc/etcd/tls/*",
+    );
+
+    interrupt_every_step(hosts, &FROM_BACKUP.replace(" --yes", ""), Fault::Killed);
+    assert_whole(&cluster);
+}
