@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use etcdha_formats::snapshot::packing::UnpackError;
 use etcdha_formats::snapshot::segments::At;
-use etcdha_model::{RefusalId, SnapshotLocation};
+use etcdha_model::{RefusalId, SnapshotLocation, some_of};
 use etcdha_workflow::snapshot;
 use etcdha_workflow::snapshot::files::OpenedFiles;
 use etcdha_workflow::snapshot::inspect::COPY_INSTEAD;
@@ -137,11 +137,7 @@ pub(super) fn open_latest(args: &SourceArgs, output: &Output) -> Result<Source, 
 /// `default` is the moment that a directory stands for; without one, it is the newest snapshot.
 fn open_or(args: &SourceArgs, default: Option<At>, output: &Output) -> Result<Source, OpenError> {
     let mut request = args.request()?;
-    let is_directory = match &request.location {
-        SnapshotLocation::Path(path) => path.is_dir(),
-        SnapshotLocation::Object(object) => object.key.is_empty() || object.key.ends_with('/'),
-    };
-    match (is_directory, args.at) {
+    match (is_directory(&request.location), args.at) {
         (false, None) => return open_at(&request, output),
         (false, Some(at)) => return open_continued(request, at, output),
         (true, _) => {}
@@ -158,6 +154,13 @@ fn open_or(args: &SourceArgs, default: Option<At>, output: &Output) -> Result<So
         sanitize(&request.location.to_string())
     ));
     open_at(&request, output)
+}
+
+fn is_directory(location: &SnapshotLocation) -> bool {
+    match location {
+        SnapshotLocation::Path(path) => path.is_dir(),
+        SnapshotLocation::Object(object) => object.key.is_empty() || object.key.ends_with('/'),
+    }
 }
 
 /// False if there are no segments. Also false if a damaged or foreign snapshot is later than all of
@@ -198,6 +201,39 @@ pub(super) fn open_files(
     source: &Source,
 ) -> Result<Option<OpenedFiles>, OpenError> {
     open_files_at(&args.request()?, source)
+}
+
+/// Like [`open_files`], but if a directory was named, the files of an earlier snapshot in it may take
+/// the place of incomplete ones.
+pub(super) fn open_best_files(
+    args: &SourceArgs,
+    source: &Source,
+    output: &Output,
+) -> Result<Option<OpenedFiles>, CliError> {
+    let request = args.request()?;
+    let own = open_files_at(&request, source).map_err(OpenError::into_cli_error)?;
+    let recorded = source.record.as_ref().and_then(|it| it.files.as_ref());
+    let missing = some_of(
+        recorded
+            .iter()
+            .flat_map(|it| &it.missing)
+            .map(String::as_str),
+    );
+    let may_be_replaced = !missing.is_empty() && is_directory(&request.location);
+    let Some(incomplete) = own.as_ref().filter(|_| may_be_replaced) else {
+        return Ok(own);
+    };
+    let listing = list(&request, false)?;
+    let opening = snapshot::files::open_earlier(&request, &listing, source, incomplete);
+    let Some((earlier, files)) = block_on(opening)? else {
+        return Ok(own);
+    };
+    output.warn(sanitize(&format!(
+        "{} was saved without {missing}. What it lacks, and the manifests or units, are taken from {}.",
+        source.location.name(),
+        earlier.name()
+    )));
+    Ok(Some(files))
 }
 
 /// Like [`open_files`], for a location that is already resolved.

@@ -257,6 +257,28 @@ fn a_continuous_backup_has_the_latest_revocation() {
 }
 
 #[test]
+fn a_snapshot_from_after_a_loss_gets_the_files_of_an_earlier_one() {
+    let cluster = with_revocation_list();
+    let (hosts, e1) = (&cluster.hosts, cluster.hosts.host("e1"));
+    let save = format!("snapshot save backups/ --recipient {}", recipient(&cluster));
+    cluster.etcdctl("e1", "put word outdated");
+    etcdha(hosts, 0, &save);
+    cluster.etcdctl("e1", "put word first");
+    revoke_client(&cluster, "e2");
+    shell(e1, "mv /etc/etcd/pki/ca.key /root/ca.key");
+    etcdha(hosts, 0, &save);
+
+    let repaired = etcdha(hosts, 0, &format!("{RESTORE} --files-only"));
+    assert_has(&repaired, "was saved without the key of etcd's CA");
+    shell(e1, "cmp /etc/etcd/pki/ca.key /root/ca.key");
+
+    // The data and the revocation list are those of the later snapshot.
+    lose_everything(&cluster);
+    comes_back(&cluster);
+    assert_revoked(&cluster);
+}
+
+#[test]
 fn a_backup_with_a_wrong_key_is_refused_before_any_change() {
     let cluster = discovered(Layout::Etcdadm);
     let e1 = cluster.hosts.host("e1");

@@ -69,7 +69,7 @@ pub(super) fn run(
             .record
             .as_ref()
             .and_then(|it| it.cluster.id.parse().ok());
-        backup = source::open_files(&args.source, &opened).map_err(OpenError::into_cli_error)?;
+        backup = source::open_best_files(&args.source, &opened, output)?;
     }
     let scope = Scope::cluster(&request.spec);
     ensure_unlocked(&session.run, &scope, args.change)?;

@@ -29,7 +29,7 @@ use crate::cli::packages::PackagesArgs;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::snapshot::moment;
-use crate::cli::snapshot::source::{self, OpenError};
+use crate::cli::snapshot::source;
 use crate::cli::status::print_control_plane;
 use crate::cli::{cluster_source, etcd};
 
@@ -66,7 +66,7 @@ pub(super) fn run(
     session: &Session,
     output: &Output,
 ) -> Result<ControlFlow<ExitCode, Cluster>, CliError> {
-    let open_files = || source::open_files(&args.source, source).map_err(OpenError::into_cli_error);
+    let open_files = || source::open_best_files(&args.source, source, output);
     // An ordinary restore must work even if the files beside the snapshot are damaged.
     let mut backup = if own.is_none() { open_files()? } else { None };
     let hosts: Vec<_> = rebuilding.member.iter().map(new_host).collect();

@@ -13,6 +13,7 @@ use super::file_limit::FileLimit;
 use super::follower::{Follower, POLL};
 use super::state::{SavedBase, Task};
 use super::{described, settings};
+use crate::snapshot::files::FILE_PREFIX;
 use crate::snapshot::save::{
     self, Candidate, FailedMember, SaveError, SaveEvents, SaveRequest, Transfer,
 };
@@ -139,8 +140,10 @@ impl Follower<'_> {
         mut settings: Settings,
     ) -> Result<(), String> {
         let mut request = self.save_request();
-        // They are read first, so that a change during the save leads to another one. So does a
-        // setting that stays unknown, once it can be read: the snapshot does not wait for it.
+        // A file that is gone now is not in this snapshot, so its return has to lead to another one.
+        settings.retain(|name, _| !name.starts_with(FILE_PREFIX));
+        // The settings are read first, so that a change during the save leads to another one.
+        // So does one that stays unknown, once it can be read: the snapshot does not wait for it.
         settings.extend(settings::read(access, &request).await.unwrap_or_default());
         request.now = Timestamp::now();
         request.location = self.location.join(&self.base_name(&request));

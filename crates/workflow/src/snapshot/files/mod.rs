@@ -5,6 +5,7 @@
 //! can't be read never keeps the snapshot from being saved.
 
 mod collect;
+mod earlier;
 mod extract;
 mod host;
 mod open;
@@ -13,6 +14,7 @@ mod place;
 
 pub(super) use collect::{CarriedFiles, FILE_PREFIX, files_in_use};
 pub use collect::{FileSources, collect, trust_in_use};
+pub use earlier::open_earlier;
 pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
 pub(super) use host::etcd_setup;

@@ -86,6 +86,28 @@ impl OpenedFiles {
     pub fn cluster_file(&self) -> Option<&[u8]> {
         self.read(Origin::Operator, SavedFiles::CLUSTER_FILE)
     }
+
+    /// Takes over the later contents of the cluster file, and of the files that all hosts share.
+    pub(super) fn update_from(&mut self, later: &Self) {
+        for (origin, host) in &mut self.saved.hosts {
+            let is_common = |file: &OpenedFile<'_>| {
+                file.purpose != FilePurpose::Model
+                    || file.path == Path::new(SavedFiles::CLUSTER_FILE)
+            };
+            for file in later.of(*origin).filter(is_common) {
+                if let Some(contents) = self.contents.get_mut(&(*origin, file.path.to_owned())) {
+                    *contents = Zeroizing::new(file.contents.to_vec());
+                }
+            }
+            if let Some(later) = later
+                .saved
+                .host(*origin)
+                .filter(|it| !it.encryption_keys.is_empty())
+            {
+                host.encryption_keys.clone_from(&later.encryption_keys);
+            }
+        }
+    }
 }
 
 /// Opens the files that belong to a snapshot. Returns `None` if it was saved without them.

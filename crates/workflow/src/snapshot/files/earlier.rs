@@ -1,0 +1,116 @@
+//! Finds the files of an earlier snapshot for one whose host had already lost some of its own.
+//!
+//! A job keeps saving while its host is damaged, so the newest data may have the worst files.
+//!
+//! Invariant: earlier files are used only if nothing that is left of the later ones shows another
+//! CA, service account key or minor release of Kubernetes.
+
+use etcdha_formats::snapshot::saved_files::{FilePurpose, SavedFiles, SavedHost};
+use etcdha_model::SnapshotLocation;
+
+use super::{OpenedFiles, open};
+use crate::snapshot::source::{Source, SourceRequest};
+use crate::snapshot::store::SnapshotListing;
+
+/// Opens the last complete files up to the snapshot `source`, if they can stand in for `incomplete`,
+/// which are its own. Returns them with the snapshot that they belong to.
+pub async fn open_earlier(
+    request: &SourceRequest,
+    listing: &SnapshotListing,
+    source: &Source,
+    incomplete: &OpenedFiles,
+) -> Option<(SnapshotLocation, OpenedFiles)> {
+    let own = source.record.as_ref()?;
+    let stored = listing.snapshots.iter().rfind(|stored| {
+        stored.record.as_ref().is_some_and(|record| {
+            let is_complete = record
+                .files
+                .as_ref()
+                .is_some_and(|it| it.missing.is_empty());
+            is_complete && record.cluster.id == own.cluster.id && record.taken_at <= own.taken_at
+        })
+    })?;
+    let earlier = Source {
+        location: stored.location.clone(),
+        record: stored.record.clone().map(Box::new),
+        ..source.clone()
+    };
+    let opened = open(request, &earlier).await;
+    let opened = opened.inspect_err(|error| tracing::debug!(%error, "earlier files are unusable"));
+    let mut files = opened.ok()??;
+    can_stand_in(&files.saved, &incomplete.saved).then(|| {
+        files.update_from(incomplete);
+        (earlier.location, files)
+    })
+}
+
+fn can_stand_in(earlier: &SavedFiles, later: &SavedFiles) -> bool {
+    let trust = earlier.trust();
+    let minor = |host: &SavedHost| {
+        let release = host.kubernetes_version.as_ref()?;
+        Some(Vec::from_iter(release.split('.').take(2)).join("."))
+    };
+    later.hosts.iter().all(|(origin, later)| {
+        let Some(earlier) = earlier.host(*origin) else {
+            return false;
+        };
+        // If only the later flags name a file, the earlier manifests would drop that setting.
+        let shared = later
+            .files
+            .iter()
+            .filter(|it| it.purpose == FilePurpose::Shared);
+        let missing = later.missing_files.iter().map(|it| &it.path);
+        let mut needed = shared.map(|it| &it.path).chain(missing);
+        needed.all(|path| earlier.file(path).is_some())
+            && later
+                .signers
+                .iter()
+                .all(|(name, key)| trust.get(name) == Some(key))
+            && minor(later).is_none_or(|release| minor(earlier) == Some(release))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_formats::snapshot::saved_files::{MissingFile, Origin, SavedFile};
+
+    use super::*;
+
+    fn files(change: impl FnOnce(&mut SavedHost)) -> SavedFiles {
+        let mut host = SavedHost {
+            signers: [("etcd CA".to_owned(), "old".to_owned())].into(),
+            kubernetes_version: Some("v1.33.1".to_owned()),
+            ..SavedHost::default()
+        };
+        change(&mut host);
+        SavedFiles {
+            hosts: [(Origin::Master, host)].into(),
+            has_masters: true,
+        }
+    }
+
+    #[test]
+    fn earlier_files_serve_only_a_cluster_that_has_stayed_the_same() {
+        let serve = |change: fn(&mut SavedHost)| can_stand_in(&files(|_| {}), &files(change));
+        assert!(serve(|later| later.signers.clear()));
+        assert!(serve(
+            |later| later.kubernetes_version = Some("v1.33.5".into())
+        ));
+        assert!(!serve(
+            |later| later.kubernetes_version = Some("v1.34.1".into())
+        ));
+        assert!(!serve(
+            |later| later.signers = [("etcd CA".into(), "new".into())].into()
+        ));
+        assert!(!serve(|later| later.files.push(SavedFile {
+            path: "/a.crl".into(),
+            mode: 0o644,
+            purpose: FilePurpose::Shared,
+            encrypted: Vec::new()
+        })));
+        assert!(!serve(|later| {
+            let path = "/policy.yaml".into();
+            later.missing_files.push(MissingFile { path, why: None });
+        }));
+    }
+}
