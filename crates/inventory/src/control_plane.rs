@@ -47,8 +47,8 @@ pub struct ControlPlaneFacts {
     /// The nodes on which a proxy that `apply` has installed does not run, each with these units.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped_proxies: Vec<(NodeName, Vec<String>)>,
-    /// The absent masters that have no Node any more, and whose apiservers still answer with a
-    /// certificate of this cluster's CA.
+    /// The absent masters that have no Node any more, and whose apiserver or etcd still answers with
+    /// a certificate of this cluster's CA.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub returned_masters: Vec<NodeName>,
     /// What the probes through the API have shown; `None` if it could not be read.

@@ -5,10 +5,12 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
+use etcdha_testbed::wait;
+
 use super::apply::discover_as_documented;
 use super::total_loss::{is_back, stock};
 use crate::guide::{Guide, words};
-use crate::kubernetes::masters::Masters;
+use crate::kubernetes::masters::{Masters, READY};
 use crate::snapshot::store_server::{KEY_ID, SECRET, StoreServer};
 use crate::support::json;
 
@@ -85,4 +87,12 @@ fn three_masters_come_back_elsewhere_with_all_but_the_last_seconds() {
     masters.wait_proven();
     let follows = words("systemctl is-active etcdha-follow");
     masters.host("m6").check(&follows).unwrap();
+
+    // Alone, an old master has no quorum, so its apiserver never answers.
+    masters.host("m1").power_on().unwrap();
+    let is_noticed = || {
+        let status = masters.etcdha(&["status"]).output().unwrap();
+        String::from_utf8_lossy(&status.stdout).contains("m1 has left the cluster")
+    };
+    wait::until_true("status to notice the old master", READY, is_noticed).unwrap();
 }

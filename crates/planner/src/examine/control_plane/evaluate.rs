@@ -171,7 +171,8 @@ impl Evaluation<'_> {
     fn returned_masters(&mut self) {
         for name in &self.facts.returned_masters {
             let message = format!(
-                "{name} has left the cluster, but its apiserver serves, and the nodes would trust it"
+                "{name} has left the cluster, but its apiserver or its etcd runs, and the nodes \
+                 would trust it"
             );
             let fix =
                 format!("switch {name} off; or, to delete its data, on {name}: kubeadm reset");

@@ -2,6 +2,7 @@
 
 mod dependents;
 mod probe;
+mod returned;
 
 pub(crate) use self::dependents::pinned_workloads;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use std::time::Duration;
 use etcdha_balancer::controller::fetch_status;
 use etcdha_balancer::controller::report::ControllerReport;
 use etcdha_clients::apiserver::{ApiAccess, ApiError, ListedNode, config_map_entry, list_nodes};
+use etcdha_clients::etcd::MemberView;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::probe::{ConnectResult, ProbeRequest};
@@ -24,7 +26,7 @@ use etcdha_inventory::control_plane::{
 use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, MANIFEST_DIR, Part};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
-use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
+use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec};
 use etcdha_pki::inspect::{CertificateFacts, covers};
 use futures_util::future::{join_all, try_join_all};
 use jiff::Timestamp;
@@ -56,14 +58,15 @@ struct Objects {
 impl Collector<'_> {
     pub(super) fn control_plane(&self, inventory: &Inventory) -> Fact<ControlPlaneFacts> {
         // Without etcd, every probe would wait for its timeout.
-        if inventory.etcd.known().is_none() {
+        let Some(view) = inventory.etcd.known() else {
             return Fact::NotCollected;
-        }
+        };
         self.when(Part::ControlPlane, |spec| {
             let rows = inventory.apiserver_rows();
             let sources = &self.sources;
             let facts = self.wait(observe(
                 spec,
+                &view.members,
                 rows,
                 sources.kubeconfig,
                 sources.timeout,
@@ -78,6 +81,7 @@ impl Collector<'_> {
 /// of them is known to exist.
 async fn observe(
     spec: &Cluster,
+    members: &[MemberView],
     apiservers: &[ApiserverRow],
     kubeconfig: Option<&Path>,
     timeout: Duration,
@@ -122,7 +126,7 @@ async fn observe(
         if row.ready.is_err() && spec.host(member).login_error().is_some() {
             return None;
         }
-        let certificate = serving_certificate(spec, member, timeout).await?;
+        let certificate = serving_certificate(spec, member, spec.apiserver.port, timeout).await?;
         let lacking = used.iter().filter(|host| !covers(&certificate, host));
         Some(ServingCertificate {
             days_left: certificate.days_left(now),
@@ -131,40 +135,13 @@ async fn observe(
     });
     let (certificates, returned) = tokio::join!(
         join_all(certificates),
-        returned_masters(spec, &objects.nodes, timeout)
+        returned::returned_masters(spec, &objects.nodes, members, timeout)
     );
     for (master, certificate) in facts.masters.iter_mut().zip(certificates) {
         master.certificate = certificate;
     }
     facts.returned_masters = returned;
     Some(facts)
-}
-
-/// Finds the absent masters that serve although they have left the cluster, as one does that comes
-/// back after a rebuild. Their addresses may be another cluster's by now, so the CA must be ours.
-async fn returned_masters(
-    spec: &Cluster,
-    nodes: &[ListedNode],
-    timeout: Duration,
-) -> Vec<NodeName> {
-    let has_left = |member: &&MemberSpec| {
-        let is_listed = nodes.iter().any(|node| is_node_of(member, node));
-        !member.is_worker() && !nodes.is_empty() && !is_listed
-    };
-    // Most of these hosts are off for good, and must not slow down every report.
-    let brief = timeout.min(Duration::from_secs(1));
-    let answers = spec.absent.iter().filter(has_left).map(async |member| {
-        let theirs = serving_certificate(spec, member, brief).await?;
-        let issuer = theirs.extensions.authority_key_id?;
-        for master in spec.control_planes() {
-            if let Some(ours) = serving_certificate(spec, master, timeout).await {
-                let is_same_ca = ours.extensions.authority_key_id == Some(issuer);
-                return is_same_ca.then(|| member.name.clone());
-            }
-        }
-        None
-    });
-    join_all(answers).await.into_iter().flatten().collect()
 }
 
 /// Describes a master, still without its certificate.
@@ -453,9 +430,10 @@ fn balancing(report: Option<&ControllerReport>, address: SocketAddr) -> Balancin
 async fn serving_certificate(
     spec: &Cluster,
     member: &MemberSpec,
+    port: u16,
     timeout: Duration,
 ) -> Option<CertificateFacts> {
     let host = Host::Ip(member.address);
-    let found = tls_probe::probe(&spec.hosts, &host, spec.apiserver.port, timeout).await;
+    let found = tls_probe::probe(&spec.hosts, &host, port, timeout).await;
     CertificateFacts::from_der(found.ok()?.chain.first()?).ok()
 }
