@@ -4,6 +4,7 @@ mod address_gone;
 mod diagnosis;
 mod enable_tls;
 pub(crate) mod fixture;
+mod follower_files;
 mod how_to;
 mod kubeadm_external;
 pub(crate) mod layouts;

@@ -21,7 +21,7 @@ pub(super) fn discovered(layout: Layout) -> Installed {
 }
 
 /// Makes `backup.key`, and returns its recipient.
-fn recipient(cluster: &Installed) -> String {
+pub(super) fn recipient(cluster: &Installed) -> String {
     let key = etcdha(&cluster.hosts, 0, "snapshot keygen backup.key -o json");
     json(&key)["recipient"].as_str().unwrap().to_owned()
 }
