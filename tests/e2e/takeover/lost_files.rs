@@ -118,6 +118,26 @@ fn a_backup_with_an_earlier_ca_is_refused_before_any_change() {
 }
 
 #[test]
+fn a_member_is_not_started_with_a_drop_in_that_forces_a_new_cluster() {
+    let cluster = discovered(Layout::Kubespray);
+    let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
+    stop(&cluster, "e2");
+    let drop_in = format!("{UNIT}.d/rescue.conf");
+    e2.write(
+        &drop_in,
+        "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n",
+    )
+    .unwrap();
+    shell(e2, &format!("rm {UNIT}"));
+    assert_has(&etcdha(hosts, 4, FROM_PEERS), &drop_in);
+    e2.check(&words("pgrep -x etcd")).unwrap_err();
+    e2.check(&words("systemctl is-enabled etcd")).unwrap_err();
+
+    shell(e2, &format!("rm {drop_in}"));
+    assert_has(&etcdha(hosts, 0, FROM_PEERS), "3 of 3 members healthy.");
+}
+
+#[test]
 fn killed_in_every_step_the_same_command_finishes() {
     let cluster = discovered(Layout::ConfigFile);
     let hosts = &cluster.hosts;

@@ -316,6 +316,17 @@ fn with_an_external_etcd_the_masters_and_the_members_come_back() {
         .run(&words("create configmap later"))
         .unwrap();
 
+    // One command repairs a master and a member that have lost only files, and with them etcd's CA.
+    let files =
+        "systemctl stop etcd; rm -r /etc/etcd /etc/kubernetes/pki /etc/systemd/system/etcd.service";
+    masters.host("e1").check(&["sh", "-ec", files]).unwrap();
+    masters
+        .host("m1")
+        .check(&words("rm -r /etc/kubernetes/pki"))
+        .unwrap();
+    masters.run_expecting(0, &words(&format!("{} --files-only --yes", documented(0))));
+    masters.run_expecting(0, &["status"]);
+
     lose_master();
     assert_eq!(restore(masters, &documented(0))["snapshot"], Value::Null);
     masters.kubectl("m1").get_json(&later).unwrap();

@@ -63,13 +63,16 @@ fn summary(name: &str, inventory: &Inventory) -> String {
     let releases: BTreeSet<_> = members.iter().filter_map(MemberView::release).collect();
     let releases = Vec::from_iter(releases.iter().map(|release| format!(" {release}")));
     let apiservers = inventory.apiserver_rows();
+    let ready = apiservers.iter().filter(|row| row.ready.is_ok()).count();
+    let of_apiservers = match apiservers.len() {
+        0 => String::new(),
+        all => format!(" and {ready} of {} ready", counted(all, "apiserver")),
+    };
     format!(
-        "Cluster {name} runs etcd{}, with {} of {} healthy and {} of {} ready.",
+        "Cluster {name} runs etcd{}, with {} of {} healthy{of_apiservers}.",
         releases.join(" and"),
         members.iter().filter(|member| member.is_healthy()).count(),
         counted(members.len(), "member"),
-        apiservers.iter().filter(|row| row.ready.is_ok()).count(),
-        counted(apiservers.len(), "apiserver"),
     )
 }
 

@@ -91,12 +91,13 @@ impl Phase {
                 (plan, authority) = etcd_certificates(repair, is_prediction)?;
                 ("issue etcd's certificates", plan)
             }
-            Self::OwnFiles => (
-                "set up each host's own files",
-                for_each(external.own_files(spec)?, &|master| {
-                    own_files(repair, master)
-                })?,
-            ),
+            Self::OwnFiles => {
+                if !is_prediction {
+                    external.ensure_startable(spec)?;
+                }
+                let plan = for_each(external.own_files(spec)?, &|it| own_files(repair, it))?;
+                ("set up each host's own files", plan)
+            }
             Self::Start => {
                 let of_etcd = external.start(spec, repair.request.add.wait_seconds)?;
                 if !is_prediction {
@@ -465,7 +466,7 @@ fn ensure_complete(repair: &Repair) -> Result<(), ObserveError> {
             return Err(still_lacks(&master.member.name, path).into());
         }
     }
-    repair.external.ensure_complete()
+    Ok(())
 }
 
 pub(super) fn still_lacks(host: &NodeName, path: &Path) -> Refusal {

@@ -19,7 +19,7 @@ use super::shared_files::{Search, SharedFiles};
 use super::{Backup, Member, start_files};
 use crate::apply::rebuild::files::to_put;
 use crate::hosts::ca_location::{ca_files, on_node};
-use crate::hosts::etcd_setup::find_process;
+use crate::hosts::etcd_setup::{find_process, read_setup};
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The members that get files, or that have to be started.
@@ -231,10 +231,28 @@ impl ExternalRepair {
         })
     }
 
-    pub(crate) fn ensure_complete(&self) -> Result<(), ObserveError> {
+    /// Reads each member's files again before it is enabled. A drop-in that has outlived its unit
+    /// takes effect only now, and may change anything.
+    pub(crate) fn ensure_startable(&self, spec: &Cluster) -> Result<(), ObserveError> {
         for due in &self.due {
-            if let Some(path) = lacking_for_member(&due.node, &due.setup)?.concat().first() {
-                return Err(still_lacks(&due.member.name, path).into());
+            let (name, found) = (&due.member.name, read_setup(spec, &due.member, &due.node)?);
+            let setup = found.ok_or_else(|| still_lacks(name, &due.setup.path))?;
+            ensure_restart_keeps_members(name, &setup, &FlagChanges::new())?;
+            let log = setup.log_dir(spec, name);
+            if due
+                .node
+                .log_identity(&log)?
+                .is_none_or(|(id, _)| id != due.id)
+            {
+                let what = format!(
+                    "the files of {name} name {}, which is not its log",
+                    log.display()
+                );
+                let fix = "correct its data directory there, and run this command again";
+                return Err(Refusal::new(RefusalId::EtcdManifestDiffers, what, fix).into());
+            }
+            if let Some(path) = lacking_for_member(&due.node, &setup)?.concat().first() {
+                return Err(still_lacks(name, path).into());
             }
         }
         Ok(())
