@@ -268,6 +268,8 @@ fn a_snapshot_from_after_a_loss_gets_the_files_of_an_earlier_one() {
     shell(e1, "mv /etc/etcd/pki/ca.key /root/ca.key");
     etcdha(hosts, 0, &save);
 
+    let unchanged = etcdha(hosts, 0, "restore --files-only --yes");
+    assert_has(&unchanged, "The key of etcd's CA is not at");
     let repaired = etcdha(hosts, 0, &format!("{RESTORE} --files-only"));
     assert_has(&repaired, "was saved without the key of etcd's CA");
     shell(e1, "cmp /etc/etcd/pki/ca.key /root/ca.key");

@@ -190,7 +190,7 @@ impl Report for RepairReport {
         let hosts = Vec::from_iter(BTreeSet::from_iter(hosts)).join(", ");
         page.line(match self.receipt {
             Some(_) => format!("The files of {hosts} are back, and etcd has kept its data."),
-            None => "No host that has its data lacks a file.".to_owned(),
+            None => "No host that has its data lacks a file that it needs to run.".to_owned(),
         });
         if let Some(summary) = &self.summary {
             page.line(sanitize(summary));

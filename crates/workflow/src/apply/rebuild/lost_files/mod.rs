@@ -11,6 +11,7 @@ mod losses;
 mod phase;
 mod sources;
 
+use etcdha_host::stat;
 use etcdha_model::{ClusterId, NodeName, RefusalId, some_of};
 use etcdha_plan::{Events, Plan};
 use external::{Backup, ExternalRepair};
@@ -132,7 +133,24 @@ impl Repair {
                  start etcd there: {unreachable}."
             ));
         }
+        warnings.extend(self.lost_ca_key());
         warnings
+    }
+
+    /// An external etcd runs without the key of its CA, so its loss alone is no reason to refuse.
+    fn lost_ca_key(&self) -> Option<String> {
+        let spec = &self.request.spec;
+        let key = &spec.pki.ca.as_ref()?.key;
+        let stays_lost = !self.losses.members.is_empty()
+            && !stat::has_content(spec.hosts.resolve(key)).ok()?
+            && !self.external.restores(spec, key);
+        stays_lost.then(|| {
+            format!(
+                "The key of etcd's CA is not at {}, and is not put back, so no certificate can be \
+                 renewed. To get it from a backup, run etcdha snapshot extract.",
+                key.display()
+            )
+        })
     }
 }
 
