@@ -2,6 +2,7 @@
 
 use super::agreement::{ensure_lists_agree, flaw_refusal};
 use etcdha_inventory::etcd::{Alarm, ClusterView, MemberView, NOSPACE, QuorumStatus, Rejection};
+use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::{Fact, KubernetesView};
 use etcdha_model::{ClusterSpec, NO_ADDITION_WITH_ONE_DOWN, Refusal, RefusalId};
 
@@ -221,8 +222,18 @@ pub fn at_risk_refusal(kubernetes: &Fact<KubernetesView>, name: &str) -> Refusal
         "{}: with a failure there, the quorum would be at risk without {name}",
         at_risk.join(", ")
     );
-    let fix = "finish the maintenance there (kubectl uncordon), or --allow-quorum-risk";
+    let fix = format!("{}, or --allow-quorum-risk", at_risk_advice(kubernetes));
     Refusal::new(RefusalId::NodeAboutToFail, what, fix)
+}
+
+/// Says what to do about the nodes that are at risk.
+pub fn at_risk_advice(kubernetes: &Fact<KubernetesView>) -> &'static str {
+    let mut nodes = kubernetes.nodes().iter();
+    if nodes.any(|(_, state)| *state == NodeState::Cordoned) {
+        "finish the maintenance there (kubectl uncordon)"
+    } else {
+        "wait until it is Ready (kubectl describe node says why it is not)"
+    }
 }
 
 #[cfg(test)]
@@ -231,6 +242,18 @@ mod tests {
 
     use super::*;
     use etcdha_examples::view;
+
+    #[test]
+    fn only_a_cordoned_node_is_to_be_uncordoned() {
+        let advice = |state| {
+            at_risk_advice(&etcdha_examples::with_nodes(vec![(
+                "m3".parse().unwrap(),
+                state,
+            )]))
+        };
+        assert!(advice(NodeState::Cordoned).contains("uncordon"));
+        assert!(advice(NodeState::Silent).contains("until it is Ready"));
+    }
 
     #[test]
     fn an_alarm_is_not_taken_for_a_lost_quorum() {

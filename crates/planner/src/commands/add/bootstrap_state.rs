@@ -13,6 +13,7 @@ use etcdha_plan::{Action, Plan, WaitPublished};
 
 use super::plan::Builder;
 use super::preflight::voters_at_end;
+use crate::guards::health::at_risk_advice;
 use crate::guards::next_start::{FORCE_RULE, bootstrap_warning};
 use crate::request::KubeletRedirect;
 use crate::rolling::{ApiPause, Policy, Restart, Rolling, Situation, Surroundings};
@@ -88,9 +89,8 @@ impl<'a> Builder<'a> {
             Err(mut refusal) => {
                 // This command has no --allow-quorum-risk, because the restart can always wait.
                 if refusal.id == RefusalId::NodeAboutToFail {
-                    refusal.fix = "finish the maintenance there (kubectl uncordon), or postpone \
-                                   the restart with --no-restart"
-                        .to_owned();
+                    let advice = at_risk_advice(&surroundings.kubernetes);
+                    refusal.fix = format!("{advice}, or postpone the restart with --no-restart");
                 }
                 Err(refusal)
             }
