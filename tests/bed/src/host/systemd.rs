@@ -190,7 +190,7 @@ impl Host {
         ) {
             let _ = journal.arg("--lines=200").stdout(log).status();
         }
-        for name in ["etcd", "kube-apiserver"] {
+        for name in ["etcd", "kube-apiserver", "kube-controller-manager"] {
             let text = self.container_log(name, name);
             if !text.is_empty() {
                 let _ = fs::write(self.logs().join(format!("{name}.log")), text);
