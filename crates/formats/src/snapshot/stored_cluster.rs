@@ -62,6 +62,18 @@ impl StoredCluster {
         Ok(stored)
     }
 
+    /// Returns the IDs of the voting members. The list of members may have entries that raft has
+    /// removed, so raft's own list is preferred, unless it lacks one of the `expected` members.
+    pub fn voters(&self, expected: &[u64]) -> Vec<u64> {
+        match &self.raft {
+            Some(raft) if expected.iter().all(|id| raft.voters.contains(id)) => raft.voters.clone(),
+            _ => {
+                let listed = self.members.iter().filter(|member| !member.is_learner);
+                listed.map(|member| member.id).collect()
+            }
+        }
+    }
+
     /// Reads only the members, which may be intact in an otherwise damaged database.
     ///
     /// # Errors

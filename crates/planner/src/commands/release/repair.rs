@@ -209,14 +209,8 @@ fn ensure_quorum_returns(
         host.database.known()
     });
     let stored = stored.max_by_key(|stored| stored.index);
-    let ids = stored.map_or(Vec::new(), |stored| {
-        // The list of members may have entries that raft has removed.
-        let raft = stored.raft.iter().map(|raft| &raft.voters);
-        let mut current = raft.filter(|ids| due.iter().all(|stopped| ids.contains(&stopped.id.0)));
-        let listed = stored.members.iter().filter(|member| !member.is_learner);
-        let listed = || listed.map(|member| member.id).collect();
-        current.next().map_or_else(listed, Vec::clone)
-    });
+    let expected = Vec::from_iter(due.iter().map(|stopped| stopped.id.0));
+    let ids = stored.map_or(Vec::new(), |stored| stored.voters(&expected));
     // A declared host may run a learner, a former member, or the member of another cluster.
     let may_vote = |host: &&HostFacts| match host.log_owner.known() {
         Some((id, cluster)) => ids.contains(&id.0) && is_ours(cluster),
