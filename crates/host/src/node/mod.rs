@@ -18,7 +18,8 @@ pub use managed::{
     ClientWrites, DataDirState, HOST_STATE, Node, backup_name, read_client_writes, receipts_on,
 };
 pub use service::{
-    FoundService, find_service, service_among, service_file, services_named, specifiers,
+    FoundService, PlannedFiles, find_service, service_among, service_file, services_named,
+    specifiers,
 };
 pub use user_path::{TypedPath, link_resolver, resolve_user_path};
 pub use v2_keys::read_v2_keys;

@@ -31,28 +31,69 @@ pub struct FoundService {
     pub missing_files: Vec<String>,
 }
 
+/// A host's files as they would be after some have been written.
+#[derive(Clone, Copy)]
+pub struct PlannedFiles<'a> {
+    pub node: &'a Node,
+    /// The files that are going to be written.
+    pub planned: &'a [ServiceFile],
+}
+
+impl<'a> From<&'a Node> for PlannedFiles<'a> {
+    fn from(node: &'a Node) -> Self {
+        Self { node, planned: &[] }
+    }
+}
+
+impl PlannedFiles<'_> {
+    /// Returns the planned file at this path, or else the host's.
+    ///
+    /// # Errors
+    /// The host's file can't be read.
+    pub fn read(self, path: &Path) -> Result<Option<ServiceFile>, FileError> {
+        match self.planned.iter().find(|file| file.path == path) {
+            Some(file) => Ok(Some(file.clone())),
+            None => service_file(self.node, path),
+        }
+    }
+
+    fn list(self, directory: &Path) -> Result<BTreeSet<String>, FileError> {
+        let paths = self.planned.iter().map(|file| &file.path);
+        let planned = paths
+            .filter(|path| path.parent() == Some(directory))
+            .filter_map(|path| Some(path.file_name()?.display().to_string()));
+        Ok(planned
+            .chain(files::list(self.node.path(directory))?)
+            .collect())
+    }
+}
+
 /// Reads the service with the file name of `declared`, which is also looked for there. Returns
 /// `None` if the host does not have it, or it is masked.
 ///
 /// # Errors
 /// A file can't be read.
-pub fn find_service(node: &Node, declared: &Path) -> Result<Option<FoundService>, FileError> {
+pub fn find_service<'a>(
+    host: impl Into<PlannedFiles<'a>>,
+    declared: &Path,
+) -> Result<Option<FoundService>, FileError> {
+    let host: PlannedFiles<'_> = host.into();
     let name = declared.file_name().unwrap_or_default().to_string_lossy();
     let mut directories = UNIT_DIRS.map(Path::new).to_vec();
     if let Some(own) = declared.parent().filter(|it| it.is_absolute()) {
         directories.retain(|it| *it != own);
         directories.insert(0, own);
     }
-    let unit_files = unit_files(node, &name, &directories)?;
+    let unit_files = unit_files(host, &name, &directories)?;
     let Some(path) = unit_files.first().map(|file| file.path.clone()) else {
         return Ok(None);
     };
-    let specifiers = specifiers(node, &name, &unit_files)?;
+    let specifiers = specifiers(host.node, &name, &unit_files)?;
     let (mut service, mut missing_files) = (Service::of_files(unit_files, &specifiers), Vec::new());
     for pattern in service.file_patterns.clone() {
         let before = service.files.len();
-        for path in matching(node, Path::new(pattern.trim_start_matches('-')))? {
-            service.files.extend(service_file(node, &path)?);
+        for path in matching(host, Path::new(pattern.trim_start_matches('-')))? {
+            service.files.extend(host.read(&path)?);
         }
         if service.files.len() == before && !pattern.starts_with('-') {
             missing_files.push(pattern);
@@ -151,7 +192,7 @@ pub fn service_file(node: &Node, path: &Path) -> Result<Option<ServiceFile>, Fil
 
 /// Returns a unit's file and its drop-ins; nothing if there is no such unit or it is masked.
 pub(super) fn unit_files(
-    node: &Node,
+    host: PlannedFiles<'_>,
     name: &str,
     directories: &[&Path],
 ) -> Result<Vec<ServiceFile>, FileError> {
@@ -161,7 +202,7 @@ pub(super) fn unit_files(
     let in_all = |name| directories.iter().map(move |it| it.join(name));
     let mut unit = None;
     for path in names.iter().flat_map(in_all) {
-        unit = service_file(node, &path)?;
+        unit = host.read(&path)?;
         if unit.is_some() {
             break;
         }
@@ -176,7 +217,7 @@ pub(super) fn unit_files(
     let mut drop_ins = BTreeMap::new();
     for (directory, name) in directories.iter().flat_map(of_unit).chain(of_kind) {
         let directory = directory.join(format!("{name}.d"));
-        for file in files::list(node.path(&directory))? {
+        for file in host.list(&directory)? {
             if file.ends_with(".conf") && !file.starts_with('.') {
                 drop_ins.entry(file.clone()).or_insert(directory.join(file));
             }
@@ -184,18 +225,18 @@ pub(super) fn unit_files(
     }
     let mut found = vec![unit];
     for drop_in in drop_ins.values() {
-        found.extend(service_file(node, drop_in)?);
+        found.extend(host.read(drop_in)?);
     }
     Ok(found)
 }
 
 /// The paths that match a pattern with `*` or `?` in its file name.
-fn matching(node: &Node, pattern: &Path) -> Result<Vec<PathBuf>, FileError> {
+fn matching(host: PlannedFiles<'_>, pattern: &Path) -> Result<Vec<PathBuf>, FileError> {
     let name = pattern.file_name().unwrap_or_default().to_string_lossy();
     let Some(directory) = pattern.parent().filter(|_| name.contains(['*', '?'])) else {
         return Ok(vec![pattern.to_owned()]);
     };
-    let mut names = files::list(node.path(directory))?;
+    let mut names = host.list(directory)?;
     names.retain(|it| it.starts_with('.') == name.starts_with('.') && is_match(&name, it));
     Ok(names.iter().map(|name| directory.join(name)).collect())
 }
@@ -254,6 +295,49 @@ pub(super) mod tests {
         ]);
         let found = find_service(&node, Path::new("etcd.service"));
         assert_eq!(found.unwrap(), None);
+    }
+
+    #[test]
+    fn a_planned_unit_gets_the_drop_ins_that_the_host_still_has() {
+        let (_root, node) = host_with(&[
+            ("/etc/systemd/system/etcd.service", ""),
+            (
+                "/run/systemd/system/etcd.service.d/b.conf",
+                "[Service]\nEnvironmentFile=/etc/left\n",
+            ),
+            ("/etc/left", "LEFT=1"),
+        ]);
+        let planned = [
+            (
+                "/etc/systemd/system/etcd.service",
+                "[Service]\nExecStart=/bin/etcd\n",
+            ),
+            (
+                "/etc/systemd/system/etcd.service.d/a.conf",
+                "[Service]\nEnvironmentFile=/etc/e/*.env\n",
+            ),
+            ("/etc/e/1.env", "PLANNED=1"),
+            ("/etc/e/1.old", "UNUSED=1"),
+        ]
+        .map(|(path, text)| ServiceFile {
+            path: path.into(),
+            mode: 0o644,
+            text: text.to_owned(),
+        });
+        let host = PlannedFiles {
+            node: &node,
+            planned: &planned,
+        };
+        let found = find_service(host, Path::new("etcd.service"))
+            .unwrap()
+            .unwrap()
+            .service;
+        let variables = |service: &Service| Vec::from_iter(service.environment().into_keys());
+        assert_eq!(variables(&found), ["LEFT", "PLANNED"]);
+        assert_eq!(
+            variables(&service_among(&planned, &found.specifiers)),
+            ["PLANNED"]
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{FoundService, Node, find_service, service_file};
+use etcdha_host::node::{FoundService, Node, PlannedFiles, find_service, service_file};
 use etcdha_host::{program, stat};
 use etcdha_manifest::{EtcdService, EtcdSettings};
 use etcdha_model::{EtcdVersion, ServiceSpec};
@@ -32,11 +32,20 @@ impl FoundEtcdService {
 
 /// Reads the unit with the name of `declared`; none if the host does not have it, or it is masked.
 pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<FoundEtcdService>, FileError> {
+    find_planned(node.into(), declared)
+}
+
+/// Like [`find`], for the service that a host is going to have.
+pub(crate) fn find_planned(
+    host: PlannedFiles<'_>,
+    declared: &Path,
+) -> Result<Option<FoundEtcdService>, FileError> {
+    let node = host.node;
     let Some(FoundService {
         path,
         service,
         missing_files,
-    }) = find_service(node, declared)?
+    }) = find_service(host, declared)?
     else {
         return Ok(None);
     };
@@ -55,7 +64,7 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<FoundEtcdServi
         etcd.service.set_script_arguments(arguments);
     }
     if let Some(config) = etcd.config_path() {
-        etcd.config = service_file(node, &config)?;
+        etcd.config = host.read(&config)?;
     }
     Ok(Some(FoundEtcdService {
         path,

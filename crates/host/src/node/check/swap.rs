@@ -79,7 +79,7 @@ pub(super) fn swap_units(node: &Node) -> Result<Vec<String>, FileError> {
     }
     let mut found = Vec::new();
     for name in names {
-        let files = unit_files(node, &name, &directories)?.into_iter();
+        let files = unit_files(node.into(), &name, &directories)?.into_iter();
         let mut texts: Vec<_> = files.map(|file| file.text).collect();
         if texts.is_empty() {
             // It is masked, unless its generator has not run yet.
