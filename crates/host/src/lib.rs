@@ -5,6 +5,7 @@ pub mod access;
 pub mod bulk;
 pub mod client_key;
 pub mod containerd;
+pub mod data_search;
 pub mod dial;
 pub mod files;
 mod host;

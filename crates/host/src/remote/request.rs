@@ -15,8 +15,8 @@ use crate::files::{self, FileError, failed};
 use crate::pairs::{self, Pair, SecretBytes};
 use crate::walk::{self, WalkedFile};
 use crate::{
-    Host, bulk, kernel, named_paths, probe, processes, program, records, space, staged_dir, stat,
-    transfer,
+    Host, bulk, data_search, kernel, named_paths, probe, processes, program, records, space,
+    staged_dir, stat, transfer,
 };
 
 /// A request to an agent. Paths are absolute paths on its host.
@@ -70,6 +70,8 @@ pub(crate) enum Request {
     Write(PathBuf, u32),
     /// [`named_paths::in_file`].
     NamedPaths(PathBuf),
+    /// [`data_search::data_directories`].
+    DataDirectories(PathBuf),
     /// [`program::digest`].
     Digest(PathBuf),
     /// [`program::version`].
@@ -233,6 +235,7 @@ impl Request {
                 encode(&files::write_new(&path, &contents(&path)?, mode)?)
             }
             Self::NamedPaths(path) => encode(&named_paths::in_file(&path)?),
+            Self::DataDirectories(root) => encode(&data_search::data_directories(&root)?),
             Self::Digest(path) => encode(&program::digest(&path)?),
             Self::Version(path) => encode(&program::version(&path)?),
             Self::CopyProgram(src, to, mode) => encode(&program::copy_with_mode(&src, &to, mode)?),
