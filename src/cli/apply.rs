@@ -98,6 +98,7 @@ struct ApplyReport {
     control_plane: Option<ControlPlaneStatus>,
     /// The sentence that states the result.
     summary: String,
+    problems: Vec<String>,
     warnings: Vec<String>,
     postponed: Vec<String>,
 }
@@ -110,7 +111,7 @@ impl Report for ApplyReport {
             result: self.receipt.as_ref().map_or("unchanged", |_| "applied"),
             receipt: self.receipt.as_ref().map(|it| it.display().to_string()),
             control_plane: self.control_plane.as_ref().map(json_control_plane),
-            problems: self.problems(),
+            problems: self.problems.clone(),
             warnings: self.warnings.clone(),
             postponed: self.postponed.clone(),
         }
@@ -127,23 +128,13 @@ impl Report for ApplyReport {
             }
         }
         let warnings = self.warnings.iter().chain(&self.postponed);
-        for problem in self.problems().iter().chain(warnings) {
+        for problem in self.problems.iter().chain(warnings) {
             page.remark(&Style::Warn.paint("warning:"), &sanitize(problem));
         }
         page.line(sanitize(&self.summary));
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {}", receipt.display()));
         }
-    }
-}
-
-impl ApplyReport {
-    fn problems(&self) -> Vec<String> {
-        lines(
-            self.control_plane
-                .as_ref()
-                .map_or(&[], |plane| &plane.problems),
-        )
     }
 }
 
@@ -208,11 +199,12 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             receipt,
             warnings,
             postponed: change.plan.postponed,
+            problems: lines(verdict.problems()),
             control_plane: verdict.control_plane,
             summary: verdict.summary,
         };
         output.emit(&report)?;
-        if report.problems().is_empty() {
+        if report.problems.is_empty() {
             return Ok(ExitCode::Done);
         }
         // The changes are complete, whatever else is wrong.

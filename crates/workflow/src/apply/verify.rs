@@ -34,11 +34,20 @@ pub struct Verdict {
     pub summary: String,
     /// It is `None` if the cluster has no apiserver.
     pub control_plane: Option<ControlPlaneStatus>,
+    /// The members and apiservers that are down. The problems of a control plane include them.
+    outages: Vec<Finding>,
     /// The stacked members that could still bootstrap a second cluster.
     due_restarts: Vec<Finding>,
 }
 
 impl Verdict {
+    /// Returns all that is wrong, also for an etcd without Kubernetes.
+    pub fn problems(&self) -> &[Finding] {
+        self.control_plane
+            .as_ref()
+            .map_or(&self.outages, |status| &status.problems)
+    }
+
     /// Counts a restart that is still due as a problem, unless this plan has said that it would be
     /// left. A plan knows nothing of a member that was down, or of a node that was cordoned later.
     pub fn require_restarts_of(&mut self, plan: &Plan) {
@@ -76,6 +85,29 @@ fn summary(name: &str, inventory: &Inventory) -> String {
     )
 }
 
+fn outages(etcd: &ClusterStatus, inventory: &Inventory) -> Vec<Finding> {
+    let members = etcd
+        .members
+        .iter()
+        .filter(|it| it.unhealthy_reason.is_some());
+    let members = members.map(|row| {
+        let message = format!("the etcd member of {} is down", row.label());
+        Finding::new(FindingId::MemberDown, message)
+    });
+    let apiservers = inventory
+        .apiserver_rows()
+        .iter()
+        .filter(|row| row.ready.is_err());
+    let apiservers = apiservers.map(|row| {
+        let message = format!("the apiserver of {} is not ready", row.node);
+        Finding::new(FindingId::ApiserverDown, message)
+    });
+    members
+        .chain(apiservers)
+        .map(|outage| outage.with_fix("etcdha status says what to do"))
+        .collect()
+}
+
 /// Evaluates the control plane as `status` does. A member or an apiserver that is down is a problem
 /// even if the others would outlive another failure.
 ///
@@ -106,40 +138,25 @@ pub async fn verify(
     let timeout = if may_settle { SETTLE } else { CONFIRM };
     loop {
         let inventory = collect(sources, &parts).with_etcd()?;
-        let verdict = |control_plane| Verdict {
-            summary: summary(&spec.name, &inventory),
-            control_plane,
-            due_restarts: due_restarts(spec, &inventory),
+        let etcd = ClusterStatus::of(&inventory);
+        let facts = etcd.as_ref().zip(inventory.control_plane.known());
+        let mut control_plane = facts.map(|(etcd, facts)| evaluate(spec, etcd, facts));
+        let outages = etcd
+            .map(|etcd| outages(&etcd, &inventory))
+            .unwrap_or_default();
+        let is_final = if let Some(status) = &mut control_plane {
+            status.problems.extend_from_slice(&outages);
+            (status.problems.is_empty() && !status.has_unanswered) || begin.elapsed() > timeout
+        } else {
+            outages.is_empty() || begin.elapsed() > CONFIRM
         };
-        let facts = inventory.control_plane.known();
-        let Some((etcd, facts)) = ClusterStatus::of(&inventory).zip(facts) else {
-            return Ok(verdict(None));
-        };
-        let mut status = evaluate(spec, &etcd, facts);
-        let members = etcd
-            .members
-            .iter()
-            .filter(|it| it.unhealthy_reason.is_some());
-        let members = members.map(|row| {
-            let message = format!("the etcd member of {} is down", row.label());
-            Finding::new(FindingId::MemberDown, message)
-        });
-        let apiservers = inventory
-            .apiserver_rows()
-            .iter()
-            .filter(|row| row.ready.is_err());
-        let apiservers = apiservers.map(|row| {
-            let message = format!("the apiserver of {} is not ready", row.node);
-            Finding::new(FindingId::ApiserverDown, message)
-        });
-        for outage in members.chain(apiservers) {
-            status
-                .problems
-                .push(outage.with_fix("etcdha status says what to do"));
-        }
-        let is_settled = status.problems.is_empty() && !status.has_unanswered;
-        if is_settled || begin.elapsed() > timeout {
-            return Ok(verdict(Some(status)));
+        if is_final {
+            return Ok(Verdict {
+                summary: summary(&spec.name, &inventory),
+                control_plane,
+                outages,
+                due_restarts: due_restarts(spec, &inventory),
+            });
         }
         sleep(INTERVAL).await;
     }
