@@ -211,6 +211,11 @@ pub struct RevocationList {
 }
 
 impl RevocationList {
+    /// Returns true if a file is a whole list in DER format, whoever has signed it.
+    pub fn is_der(file: &[u8]) -> bool {
+        x509_parser::parse_x509_crl(file).is_ok_and(|(rest, _)| rest.is_empty())
+    }
+
     /// Reads a list, PEM or DER, and verifies that `authority` issued it.
     pub fn from_bytes(file: &[u8], authority: &CertificateAuthority) -> Result<Self, CrlError> {
         if !file.starts_with(&[super::der::SEQUENCE]) {

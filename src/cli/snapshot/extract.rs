@@ -62,8 +62,12 @@ pub(super) fn run(args: &ExtractArgs, output: &Output) -> Outcome {
         return Err(error.fix("name a new directory"));
     }
     ensure_new(&args.out).map_err(observe_error)?;
-    let opened = source::open(&args.source, output)
-        .and_then(|source| Ok((source::open_files(&args.source, &source)?, source)));
+    let opened = source::open(&args.source, output).and_then(|source| {
+        Ok((
+            source::open_best_files(&args.source, &source, output)?,
+            source,
+        ))
+    });
     let (files, source) = match opened {
         Ok(opened) => opened,
         Err(error) => return error.end(output),

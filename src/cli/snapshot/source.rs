@@ -209,9 +209,9 @@ pub(super) fn open_best_files(
     args: &SourceArgs,
     source: &Source,
     output: &Output,
-) -> Result<Option<OpenedFiles>, CliError> {
+) -> Result<Option<OpenedFiles>, OpenError> {
     let request = args.request()?;
-    let own = open_files_at(&request, source).map_err(OpenError::into_cli_error)?;
+    let own = open_files_at(&request, source)?;
     let recorded = source.record.as_ref().and_then(|it| it.files.as_ref());
     let missing = some_of(
         recorded

@@ -267,9 +267,24 @@ fn a_snapshot_from_after_a_loss_gets_the_files_of_an_earlier_one() {
     revoke_client(&cluster, "e2");
     shell(e1, "mv /etc/etcd/pki/ca.key /root/ca.key");
     etcdha(hosts, 0, &save);
+    // Only the snapshot in the middle has the new revocation list.
+    shell(
+        e1,
+        &format!("cp {REVOKED} /root/whole; truncate -s 100 {REVOKED}"),
+    );
+    etcdha(hosts, 0, &save);
+    shell(e1, &format!("cp /root/whole {REVOKED}"));
 
     let unchanged = etcdha(hosts, 0, "restore --files-only --yes");
     assert_has(&unchanged, "The key of etcd's CA is not at");
+    etcdha(
+        hosts,
+        0,
+        "snapshot extract backups/ --identity backup.key --out extracted",
+    );
+    let extracted = |path: &str| fs::read(hosts.file(&format!("extracted/etcd{path}"))).unwrap();
+    assert!(extracted("/etc/etcd/pki/ca.key") == fs::read(e1.path("/root/ca.key")).unwrap());
+    assert_eq!(extracted(REVOKED), fs::read(e1.path(REVOKED)).unwrap());
     let repaired = etcdha(hosts, 0, &format!("{RESTORE} --files-only"));
     assert_has(&repaired, "was saved without the key of etcd's CA");
     shell(e1, "cmp /etc/etcd/pki/ca.key /root/ca.key");

@@ -69,7 +69,8 @@ pub(super) fn run(
             .record
             .as_ref()
             .and_then(|it| it.cluster.id.parse().ok());
-        backup = source::open_best_files(&args.source, &opened, output)?;
+        backup = source::open_best_files(&args.source, &opened, output)
+            .map_err(OpenError::into_cli_error)?;
     }
     let scope = Scope::cluster(&request.spec);
     ensure_unlocked(&session.run, &scope, args.change)?;
@@ -128,13 +129,7 @@ async fn apply_and_report(
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let verdict = Box::pin(verify(&spec, &access, &session.run, receipt.is_some())).await;
     let (summary, problems) = match verdict {
-        Ok(verdict) => {
-            let problems = verdict
-                .control_plane
-                .iter()
-                .flat_map(|it| lines(&it.problems));
-            (Some(verdict.summary.clone()), problems.collect())
-        }
+        Ok(verdict) => (Some(verdict.summary.clone()), lines(verdict.problems())),
         Err(error) => (
             None,
             vec![format!("{error}; fix: etcdha doctor says what to do")],
@@ -190,6 +185,7 @@ impl Report for RepairReport {
         let hosts = Vec::from_iter(BTreeSet::from_iter(hosts)).join(", ");
         page.line(match self.receipt {
             Some(_) => format!("The files of {hosts} are back, and etcd has kept its data."),
+            None if !self.problems.is_empty() => "No file was put back.".to_owned(),
             None => "No host that has its data lacks a file that it needs to run.".to_owned(),
         });
         if let Some(summary) = &self.summary {

@@ -66,7 +66,10 @@ pub(super) fn run(
     session: &Session,
     output: &Output,
 ) -> Result<ControlFlow<ExitCode, Cluster>, CliError> {
-    let open_files = || source::open_best_files(&args.source, source, output);
+    let open_files = || {
+        source::open_best_files(&args.source, source, output)
+            .map_err(source::OpenError::into_cli_error)
+    };
     // An ordinary restore must work even if the files beside the snapshot are damaged.
     let mut backup = if own.is_none() { open_files()? } else { None };
     let hosts: Vec<_> = rebuilding.member.iter().map(new_host).collect();

@@ -21,27 +21,45 @@ pub async fn open_earlier(
     incomplete: &OpenedFiles,
 ) -> Option<(SnapshotLocation, OpenedFiles)> {
     let own = source.record.as_ref()?;
-    let stored = listing.snapshots.iter().rfind(|stored| {
-        stored.record.as_ref().is_some_and(|record| {
-            let is_complete = record
-                .files
-                .as_ref()
-                .is_some_and(|it| it.missing.is_empty());
-            is_complete && record.cluster.id == own.cluster.id && record.taken_at <= own.taken_at
-        })
-    })?;
-    let earlier = Source {
-        location: stored.location.clone(),
-        record: stored.record.clone().map(Box::new),
-        ..source.clone()
-    };
-    let opened = open(request, &earlier).await;
-    let opened = opened.inspect_err(|error| tracing::debug!(%error, "earlier files are unusable"));
-    let mut files = opened.ok()??;
+    let earlier = Vec::from_iter(listing.snapshots.iter().filter_map(|stored| {
+        let record = stored.record.as_ref()?;
+        let is_earlier = record.cluster.id == own.cluster.id && record.taken_at <= own.taken_at;
+        let recorded = record.files.as_ref().filter(|_| is_earlier)?;
+        let source = Source {
+            location: stored.location.clone(),
+            record: Some(Box::new(record.clone())),
+            ..source.clone()
+        };
+        Some((source, recorded))
+    }));
+    let last_complete = earlier.iter().rposition(|(_, it)| it.missing.is_empty())?;
+    let ((complete, _), later) = earlier[last_complete..].split_first()?;
+    let mut files = try_open(request, complete).await?;
+    // Each of the archives in between may be the last one that has a changed file.
+    for (between, recorded) in later
+        .iter()
+        .filter(|(it, _)| it.location != source.location)
+    {
+        let trust = files.saved.trust();
+        match try_open(request, between).await {
+            Some(later) if can_stand_in(&files.saved, &later.saved) => files.update_from(&later),
+            None if recorded
+                .trust
+                .iter()
+                .all(|(name, key)| trust.get(name) == Some(key)) => {}
+            _ => return None,
+        }
+    }
     can_stand_in(&files.saved, &incomplete.saved).then(|| {
         files.update_from(incomplete);
-        (earlier.location, files)
+        (complete.location.clone(), files)
     })
+}
+
+async fn try_open(request: &SourceRequest, source: &Source) -> Option<OpenedFiles> {
+    let opened = open(request, source).await;
+    let opened = opened.inspect_err(|error| tracing::debug!(%error, "earlier files are unusable"));
+    opened.ok()?
 }
 
 fn can_stand_in(earlier: &SavedFiles, later: &SavedFiles) -> bool {

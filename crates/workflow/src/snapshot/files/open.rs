@@ -11,7 +11,9 @@ use etcdha_formats::snapshot::saved_files::{
 };
 use etcdha_host::{files, stat};
 use etcdha_inventory::EtcdSetup;
-use etcdha_model::{Sha256, SnapshotLocation, hex};
+use etcdha_manifest::encryption_config::EncryptionConfig;
+use etcdha_model::{Sha256, SnapshotLocation, file_text, hex};
+use etcdha_pki::RevocationList;
 use zeroize::Zeroizing;
 
 use super::pairs::Fit;
@@ -95,7 +97,9 @@ impl OpenedFiles {
                     || file.path == Path::new(SavedFiles::CLUSTER_FILE)
             };
             for file in later.of(*origin).filter(is_common) {
-                if let Some(contents) = self.contents.get_mut(&(*origin, file.path.to_owned())) {
+                if let Some(contents) = self.contents.get_mut(&(*origin, file.path.to_owned()))
+                    && !is_damaged_version(contents, file.contents)
+                {
                     *contents = Zeroizing::new(file.contents.to_vec());
                 }
             }
@@ -108,6 +112,21 @@ impl OpenedFiles {
             }
         }
     }
+}
+
+/// Returns true if a file was a revocation list, an encryption configuration or in PEM format, and
+/// no longer is.
+fn is_damaged_version(earlier: &[u8], later: &[u8]) -> bool {
+    let is_config =
+        |text: &str| EncryptionConfig::parse(text).is_ok_and(|it| !it.keys().is_empty());
+    let is_pem = |text: &str| text.rfind("-----END ") > text.rfind("-----BEGIN ");
+    if RevocationList::is_der(later) {
+        return false;
+    }
+    let was_list = RevocationList::is_der(earlier);
+    let [earlier, later] = [earlier, later].map(|it| Zeroizing::new(file_text(it)));
+    (is_config(&earlier) && EncryptionConfig::parse(&later).is_err())
+        || ((was_list || is_pem(&earlier)) && !is_pem(&later))
 }
 
 /// Opens the files that belong to a snapshot. Returns `None` if it was saved without them.
@@ -187,5 +206,24 @@ async fn fetch(
                 .await?;
             Ok(Some(archive))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_file_is_damaged_and_an_edited_one_is_not() {
+        let config =
+            "resources: [{resources: [secrets], providers: [{aescbc: {keys: [{name: old}]}}]}]";
+        let list =
+            "-----BEGIN X509 CRL-----\nold, and longer than its header\n-----END X509 CRL-----\n";
+        for earlier in [config, list] {
+            let is_damaged = |later: &str| is_damaged_version(earlier.as_bytes(), later.as_bytes());
+            assert!(is_damaged(&earlier[..40]), "{earlier}");
+            assert!(!is_damaged(&earlier.replace("old", "new")), "{earlier}");
+        }
+        assert!(!is_damaged_version(b"rules: [a]", b"rules: []"));
     }
 }
