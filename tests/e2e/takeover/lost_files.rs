@@ -1,6 +1,6 @@
 //! `restore --files-only` on the hosts of an external etcd, which keep every write.
 
-use super::fixture::{Installed, NAMES, assert_has, etcdha, shell};
+use super::fixture::{Installed, NAMES, assert_has, edit, etcdha, shell};
 use super::layouts::{Layout, UNIT};
 use super::rebuild::{assert_revoked, back_up, discovered, with_revocation_list};
 use crate::guide::words;
@@ -121,7 +121,8 @@ fn a_backup_with_an_earlier_ca_is_refused_before_any_change() {
 fn a_member_is_not_started_with_a_drop_in_that_forces_a_new_cluster() {
     let cluster = discovered(Layout::Kubespray);
     let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
-    stop(&cluster, "e2");
+    // The unit stays enabled, so it would start at the next boot once its file is back.
+    shell(e2, "systemctl stop etcd");
     let drop_in = format!("{UNIT}.d/rescue.conf");
     e2.write(
         &drop_in,
@@ -129,12 +130,108 @@ fn a_member_is_not_started_with_a_drop_in_that_forces_a_new_cluster() {
     )
     .unwrap();
     shell(e2, &format!("rm {UNIT}"));
-    assert_has(&etcdha(hosts, 4, FROM_PEERS), &drop_in);
-    e2.check(&words("pgrep -x etcd")).unwrap_err();
-    e2.check(&words("systemctl is-enabled etcd")).unwrap_err();
+    assert_has(&etcdha(hosts, 3, FROM_PEERS), &drop_in);
+    assert!(!e2.path(UNIT).exists());
 
     shell(e2, &format!("rm {drop_in}"));
     assert_has(&etcdha(hosts, 0, FROM_PEERS), "3 of 3 members healthy.");
+}
+
+#[test]
+fn no_member_is_started_on_a_directory_that_it_has_left() {
+    let cluster = discovered(Layout::Kubespray);
+    let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
+    shell(
+        e2,
+        "systemctl stop etcd; mkdir -p /srv; cp -a /var/lib/etcd /srv/etcd; \
+         sed -i s,/var/lib/etcd,/srv/etcd, /etc/etcd.env; systemctl start etcd",
+    );
+    cluster.etcdctl("e2", "put word second");
+    stop(&cluster, "e2");
+    lose_files(&cluster, "e2");
+    assert_has(
+        &etcdha(hosts, 3, FROM_PEERS),
+        "set dataDir: /srv/etcd for e2",
+    );
+    assert!(!e2.path(UNIT).exists());
+
+    edit(
+        hosts,
+        "etcdha.yaml",
+        "- name: e2\n",
+        "- name: e2\n    dataDir: /srv/etcd\n",
+    );
+    shell(e2, "cp -r /srv/etcd /srv/precaution");
+    etcdha(hosts, 0, FROM_PEERS);
+    shell(e2, "grep /srv/etcd /etc/etcd.env");
+    assert_whole(&cluster);
+}
+
+#[test]
+fn the_last_member_with_data_gets_its_files_and_can_then_be_recovered() {
+    let cluster = discovered(Layout::Kubespray);
+    let hosts = &cluster.hosts;
+    back_up(&cluster);
+    cluster.etcdctl("e1", "put word second");
+    for name in NAMES {
+        if name != "e1" {
+            cluster.lose_data(name);
+        }
+        stop(&cluster, name);
+        lose_files(&cluster, name);
+    }
+    assert_has(
+        &etcdha(hosts, 5, &format!("{FROM_BACKUP} --wait 20s")),
+        "run etcdha recover",
+    );
+    etcdha(hosts, 0, "recover --yes");
+    etcdha(hosts, 0, "member add e2 e3 --yes");
+    cluster.assert_word("second");
+}
+
+#[test]
+fn a_member_without_its_log_is_reported_and_the_others_are_repaired() {
+    let cluster = discovered(Layout::Kubespray);
+    let hosts = &cluster.hosts;
+    cluster.etcdctl("e1", "put word second");
+    for name in ["e2", "e3"] {
+        stop(&cluster, name);
+        lose_files(&cluster, name);
+    }
+    shell(hosts.host("e3"), "rm -r /var/lib/etcd/member/wal");
+    let output = etcdha(hosts, 5, FROM_PEERS);
+    assert_has(&output, "The files of e2 are back");
+    assert_has(&output, "etcdha member replace e3");
+    etcdha(hosts, 0, "member replace e3 --yes");
+    cluster.assert_word("second");
+}
+
+#[test]
+fn a_host_that_is_off_is_a_problem_and_a_removed_member_stays_away() {
+    let cluster = discovered(Layout::Kubespray);
+    let (hosts, e3) = (&cluster.hosts, cluster.hosts.host("e3"));
+    for name in ["e2", "e3"] {
+        stop(&cluster, name);
+        lose_files(&cluster, name);
+    }
+    e3.power_off().unwrap();
+    assert_has(
+        &etcdha(hosts, 5, FROM_PEERS),
+        "the etcd member of etcd3 is down",
+    );
+
+    let members = cluster.etcdctl("e1", "member list");
+    let listed = members
+        .lines()
+        .find(|it| it.contains(&format!("{}:", e3.address())));
+    let (id, _) = listed.unwrap().split_once(',').unwrap();
+    cluster.etcdctl("e1", &format!("member remove {id}"));
+    e3.power_on().unwrap();
+    assert_has(
+        &etcdha(hosts, 0, FROM_PEERS),
+        "was removed from the cluster",
+    );
+    assert!(!e3.path(UNIT).exists());
 }
 
 #[test]

@@ -13,14 +13,14 @@ use etcdha_plan::{KUBELET_CONF, Plan, SET_ASIDE, is_lost};
 use etcdha_planner::credentials::ADMIN_CONF;
 
 use super::super::progress::cluster_of;
-use super::external;
-use crate::Refusal;
+use super::{data, external};
 use crate::apply::ApplyRequest;
 use crate::collect::pods::present_and_missing;
 use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::identity;
 use crate::hosts::pod_files::{certificates_dir, lacking_files};
 use crate::snapshot::files::{ETCD_MANIFEST, KUBELET_CONFIG};
+use crate::{Cluster, Refusal};
 
 /// The kubeconfigs of a master, each with its name among kubeadm's phases.
 pub(super) const KUBECONFIGS: [(&str, &str); 4] = [
@@ -327,23 +327,26 @@ impl Losses {
         self.repaired().filter_map(sentence).collect()
     }
 
-    /// A member with the data of another cluster would serve that cluster.
     fn ensure_one_cluster(&self) -> Result<(), Refusal> {
-        let Some(first) = self.masters.first() else {
-            return Ok(());
-        };
-        let Some(other) = self
+        let clusters = self
             .masters
             .iter()
-            .find(|it| it.cluster_id != first.cluster_id)
-        else {
-            return Ok(());
-        };
-        let (first, other) = (&first.member.name, &other.member.name);
-        let what = format!("the data on {first} and on {other} belongs to different clusters");
-        let fix = "run kubeadm reset on the host that has the outdated data; etcdha status shows \
-                   which cluster the others belong to";
-        Err(Refusal::new(RefusalId::TwoClusters, what, fix))
+            .filter_map(|it| Some((&it.member.name, it.cluster_id?)));
+        data::ensure_one_cluster(
+            clusters,
+            "run kubeadm reset on the host that has the outdated data",
+        )
+    }
+
+    /// Counts the voting members of a stacked etcd, including those whose hosts are gone.
+    pub(super) fn stacked_voters(&self, spec: &Cluster) -> Result<usize, FileError> {
+        let stacked = self.masters.iter().filter(|it| it.cluster_id.is_some());
+        let membership = data::latest_membership(stacked.map(|master| {
+            let (name, setup) = (&master.member.name, master.etcd.as_ref());
+            let directory = setup.map_or(spec.data_dir(name), |it| it.data_dir(spec, name));
+            (spec.node(&master.member), directory)
+        }))?;
+        Ok(membership.map_or(spec.etcd_members().count(), |it| it.voters(&[]).len()))
     }
 }
 

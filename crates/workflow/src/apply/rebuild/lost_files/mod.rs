@@ -1,15 +1,18 @@
 //! `restore` on hosts that have lost files but not their data: it puts those files back.
 //!
-//! `losses.rs` finds what each master lacks, `sources.rs` finds who still has it, and `phase.rs` plans.
-//! `external/` adds the hosts of an external etcd to those phases.
+//! `losses.rs` finds what each master lacks, `sources.rs` finds who still has it, and `data.rs`
+//! checks the members' data. `phase.rs` and `start.rs` plan, and `external/` adds the hosts of an
+//! external etcd to their phases.
 //!
 //! Invariant: no step touches a data directory, and a member is started only on a host that has its
 //! data.
 
+mod data;
 mod external;
 mod losses;
 mod phase;
 mod sources;
+mod start;
 
 use etcdha_host::stat;
 use etcdha_model::{ClusterId, NodeName, RefusalId, some_of};
@@ -17,8 +20,8 @@ use etcdha_plan::{Events, Plan};
 use external::{Backup, ExternalRepair};
 pub use losses::{Losses, find};
 use phase::Phase;
-pub(super) use phase::restart;
 use sources::Sources;
+pub(super) use start::restart;
 
 use crate::apply::ApplyRequest;
 use crate::run::phases::{Phases, PlannedPhase};
@@ -35,6 +38,8 @@ pub struct Repair {
     losses: Losses,
     sources: Sources,
     external: ExternalRepair,
+    /// The number of voting members, if etcd is stacked.
+    stacked_voters: usize,
 }
 
 /// All that is going to be done.
@@ -67,11 +72,16 @@ pub fn plan(
         cluster: saved_cluster,
     });
     let external = ExternalRepair::new(&request.spec, &losses.members, saved)?;
+    for master in losses.masters.iter().filter(|it| it.lacks_etcd_manifest()) {
+        let directory = request.spec.data_dir(&master.member.name);
+        data::ensure_last_used(&request.spec, &master.member, directory)?;
+    }
     let sources = Sources::read(&request.spec, &losses, backup)?;
     let mut spec = request.spec.clone();
     sources.locate_etcd_ca(&mut spec, &losses);
     request.set_spec(spec);
     let repair = Repair {
+        stacked_voters: losses.stacked_voters(&request.spec)?,
         request,
         losses,
         sources,
@@ -97,7 +107,8 @@ pub fn plan(
     }
     plan.notes.extend(repair.warnings());
     let no_quorum = "too few members are known to run for a quorum, so those that were repaired \
-                     could not be tried; fix: etcdha doctor says what to do";
+                     could not be tried; fix: start the others, or if their data is lost, run \
+                     etcdha recover";
     Ok(PlannedRepair {
         plan,
         masters,
@@ -115,13 +126,14 @@ pub fn plan(
 
 impl Repair {
     fn warnings(&self) -> Vec<String> {
-        let (masters, mut warnings) = (&self.losses.masters, Vec::new());
+        let (masters, mut warnings) = (&self.losses.masters, self.external.skipped.clone());
         let others = masters
             .iter()
             .filter(|it| !it.outdated.contains(&"etcd"))
             .count();
-        let members = self.request.spec.etcd_members().count();
-        if (others < masters.len() && others * 2 <= members) || self.external.interrupts_quorum() {
+        if (others < masters.len() && others * 2 <= self.stacked_voters)
+            || self.external.interrupts_quorum()
+        {
             let warning =
                 "Too few members keep running while etcd restarts, so the API is away meanwhile.";
             warnings.push(warning.to_owned());

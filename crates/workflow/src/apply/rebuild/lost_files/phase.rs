@@ -8,17 +8,13 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{kubeadm, stat};
 use etcdha_inventory::EtcdSetup;
-use etcdha_inventory::control_plane::ELECTED;
 use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{NodeName, Refusal, RefusalId, Sha256, counted, file_text, hex};
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{
     Action, Context, CopyFromMaster, FileExpectation, InitFiles, KUBEADM_LEAVES, KUBELET_CONF,
-    KubeadmJoin, KubeadmWrite, Plan, PutFiles, RemoveFile, RestartProgram, Starter, Step,
-    Transient, WaitApi, WaitComponent, WriteFile, is_lost,
+    KubeadmJoin, KubeadmWrite, Plan, PutFiles, RemoveFile, Step, Transient, WriteFile, is_lost,
 };
-use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 use etcdha_planner::member_files::MANIFEST_MODE;
@@ -26,6 +22,7 @@ use etcdha_planner::member_files::MANIFEST_MODE;
 use super::super::{files, first_master};
 use super::losses::{KUBECONFIGS, Master, lacking_for_member};
 use super::sources::{Source, Sources};
+use super::start::start;
 use super::{Repair, not_available};
 use crate::ObserveError;
 use crate::apply::create::etcd::observe_certificates;
@@ -473,84 +470,4 @@ pub(super) fn still_lacks(host: &NodeName, path: &Path) -> Refusal {
     let what = format!("{host} still lacks {}", path.display());
     let fix = "put that file there, and run this command again";
     Refusal::new(RefusalId::SharedFileMissing, what, fix)
-}
-
-/// The masters that are out of service restart together, because their members may need each other.
-/// Those that serve take turns.
-fn start(repair: &Repair) -> Result<Vec<Step>, ObserveError> {
-    let repaired = repair.losses.repaired();
-    let (broken, serving): (Vec<_>, Vec<_>) = repaired.partition(|it| it.is_out_of_service());
-    let mut steps = Vec::new();
-    for master in &broken {
-        steps.extend(restarts(repair, master)?.into_iter().map(Step::independent));
-    }
-    steps.extend(broken.iter().flat_map(|master| waits(repair, master)));
-    for master in serving {
-        steps.extend(restarts(repair, master)?);
-        steps.extend(waits(repair, master));
-    }
-    Ok(steps)
-}
-
-/// A container keeps seeing a directory that was deleted, so it is ended. The kubelet must run for
-/// that, and its second restart ends the pause that it makes after a container has failed.
-fn restarts(repair: &Repair, master: &Master) -> Result<Vec<Step>, ObserveError> {
-    let node = repair.request.spec.node(&master.member);
-    let kubelet = restart(&node, "kubelet", Starter::Unit("kubelet".to_owned()), true)?;
-    let mut actions = Vec::new();
-    for program in &master.outdated {
-        let component = Component::ALL.into_iter().find(|it| it.name() == *program);
-        let path = match (component, &master.etcd) {
-            (Some(component), _) => component.manifest().into(),
-            (None, Some(setup)) => {
-                ensure_restart_keeps_members(&node.name, setup, &FlagChanges::new())?;
-                setup.path.clone()
-            }
-            (None, None) => ETCD_MANIFEST.into(),
-        };
-        actions.push(restart(&node, program, Starter::Manifest(path), true)?);
-    }
-    let first = (!actions.is_empty()).then(|| kubelet.clone());
-    let actions = first.into_iter().chain(actions).chain([kubelet]);
-    Ok(actions.map(|it| Step::new(&node.name, it)).collect())
-}
-
-/// Returns the step that ends the processes which a program has now.
-pub(in crate::apply::rebuild) fn restart(
-    node: &Node,
-    program: &str,
-    starter: Starter,
-    in_place: bool,
-) -> Result<Action, FileError> {
-    let processes = node.processes(program)?;
-    Ok(Action::RestartProgram(RestartProgram {
-        program: program.to_owned(),
-        starter,
-        old: processes.iter().map(|it| (it.pid, it.started)).collect(),
-        in_place,
-    }))
-}
-
-/// Without most of the members no apiserver can become ready, and the result says so.
-fn waits(repair: &Repair, master: &Master) -> Vec<Step> {
-    let (spec, member) = (&repair.request.spec, &master.member);
-    let with_data = repair.losses.masters.len();
-    let lacks_members = master.cluster_id.is_some() && with_data * 2 <= spec.etcd_members().count();
-    if lacks_members || repair.external.stays_without_quorum() {
-        return Vec::new();
-    }
-    let deadline_seconds = repair.request.add.wait_seconds;
-    let api = Action::WaitApi(WaitApi {
-        api: api_of(spec, member, &member.name),
-        deadline_seconds,
-    });
-    let others = ELECTED.map(|component| {
-        Action::WaitComponent(WaitComponent {
-            program: component.name.to_owned(),
-            port: component.port,
-            deadline_seconds,
-        })
-    });
-    let actions = [api].into_iter().chain(others);
-    actions.map(|it| Step::new(&member.name, it)).collect()
 }

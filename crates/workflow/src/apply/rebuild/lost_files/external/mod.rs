@@ -3,8 +3,8 @@
 //! `members.rs` reads the hosts, `start_files.rs` makes a lost unit or manifest from another
 //! member's, `shared_files.rs` finds the CAs and keys, and `repair.rs` plans with all of these.
 //!
-//! Invariant: a file that has any content is never replaced here, and a service that runs keeps
-//! running, because etcd reads its own certificates again for each connection.
+//! Invariant: a file that has any content is never replaced here. A member that runs is restarted
+//! only if it sees a deleted mount, because etcd reads its own certificates again for each connection.
 
 mod backup;
 mod members;

@@ -13,29 +13,44 @@ use etcdha_plan::{Action, EnableUnit, PutFiles, RestartProgram, Starter, Step, W
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 use etcdha_planner::member_files::chown_files;
 
+use super::super::data::{ensure_last_used, ensure_one_cluster, latest_membership};
 use super::super::losses::{is_kubelets, lacking_for_member};
-use super::super::phase::{remove_empty, restart, still_lacks, write_manifest};
-use super::shared_files::{Search, SharedFiles};
-use super::{Backup, Member, start_files};
+use super::super::phase::{remove_empty, still_lacks, write_manifest};
+use super::super::restart;
+use super::shared_files::{FileSources, SharedFiles};
+use super::start_files::{self, StartFiles};
+use super::{Backup, Member};
 use crate::apply::rebuild::files::to_put;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::hosts::etcd_setup::{find_process, read_setup};
+use crate::snapshot::files::OpenedFiles;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The members that get files, or that have to be started.
 #[derive(Default)]
 pub(crate) struct ExternalRepair {
-    due: Vec<Due>,
-    /// The number of members that run, and are not restarted.
+    due: Vec<MemberRepair>,
+    /// The number of voting members that run, and are not restarted.
     staying: usize,
-    /// The number of members that have to run, without the hosts that were seen to have no member.
+    /// The number of voting members that have to run.
     quorum: usize,
+    /// A sentence for each host that lacks files, and is left alone.
+    pub(crate) skipped: Vec<String>,
 }
 
-struct Due {
+/// A host that has a member's database and log.
+struct MemberWithData<'a> {
+    member: &'a Member,
+    start: StartFiles,
+    id: MemberId,
+    cluster: ClusterId,
+}
+
+struct MemberRepair {
     member: MemberSpec,
     node: Node,
     id: MemberId,
+    is_voter: bool,
     setup: EtcdSetup,
     start_files: Vec<ServiceFile>,
     shared: SharedFiles,
@@ -60,43 +75,61 @@ impl ExternalRepair {
         all: &[Member],
         backup: Option<Backup<'_>>,
     ) -> Result<Self, ObserveError> {
-        let is_spare = |it: &&Member| !it.has_database && it.setup.is_none();
-        let mut repair = Self {
-            quorum: (spec.etcd_members().count() - all.iter().filter(is_spare).count()) / 2 + 1,
-            ..Self::default()
-        };
-        let (files, mut first) = (backup.map(|it| it.files), None);
-        for member in all.iter().filter(|it| it.has_database) {
-            let (name, start) = (
-                &member.spec.name,
-                start_files::of(spec, member, all, files)?,
-            );
-            let log = start.setup.log_dir(spec, name);
-            let Some((id, cluster)) = member.node.log_identity(&log)? else {
-                if start.lost.is_empty() {
-                    continue;
-                }
-                let what = format!("{name} has a database, but no log in {}", log.display());
-                let fix = format!("if that is lost too: etcdha member replace {name}");
-                return Err(Refusal::new(RefusalId::HostUnexpected, what, fix).into());
-            };
-            ensure_one_cluster(*first.get_or_insert((name, cluster)), (name, cluster))?;
-            let search = Search {
+        let (mut repair, files) = (Self::default(), backup.map(|it| it.files));
+        let found = repair.members_with_data(spec, all, files)?;
+        let clusters = found.iter().map(|it| (&it.member.spec.name, it.cluster));
+        ensure_one_cluster(clusters, "move the outdated data away")?;
+        let membership = latest_membership(found.iter().map(|it| {
+            (
+                it.member.node.clone(),
+                it.start.setup.data_dir(spec, &it.member.spec.name),
+            )
+        }))?;
+        let ids = Vec::from_iter(found.iter().map(|it| it.id.0));
+        let voters = membership.as_ref().map(|stored| stored.voters(&ids));
+        repair.quorum = voters
+            .as_ref()
+            .map_or(spec.etcd_members().count(), Vec::len)
+            / 2
+            + 1;
+        for MemberWithData {
+            member,
+            start,
+            id,
+            cluster,
+        } in found
+        {
+            let name = &member.spec.name;
+            if membership
+                .as_ref()
+                .is_some_and(|stored| stored.members.iter().all(|it| it.id != id.0))
+            {
+                repair.skipped.push(format!(
+                    "{name} is left alone, because its member was removed from the cluster."
+                ));
+                continue;
+            }
+            let is_voter = voters.as_ref().is_none_or(|ids| ids.contains(&id.0));
+            let sources = FileSources {
                 spec,
                 member,
                 all,
                 backup: files,
             };
-            let shared = search.find(&start.setup, !repair.due.iter().any(Due::gets_peer_key))?;
+            let shared = sources.find(
+                &start.setup,
+                !repair.due.iter().any(MemberRepair::gets_peer_key),
+            )?;
             if let Some(backup) = backup.filter(|_| start.uses_backup || shared.uses_backup()) {
                 backup.ensure_same_cluster(spec, cluster)?;
             }
             let [mut to_issue, _] = lacking_for_member(&member.node, &start.setup)?;
             to_issue.retain(|path| !shared.paths().contains(path));
-            let due = Due {
+            let due = MemberRepair {
                 member: member.spec.clone(),
                 node: member.node.clone(),
                 id,
+                is_voter,
                 process: process_of(member, &start.setup)?,
                 setup: start.setup,
                 start_files: start.lost,
@@ -106,13 +139,41 @@ impl ExternalRepair {
             };
             if due.is_continued || !due.lost().is_empty() {
                 ensure_restart_keeps_members(name, &due.setup, &FlagChanges::new())?;
-                repair.staying += usize::from(due.process == Process::Runs);
+                repair.staying += usize::from(is_voter && due.process == Process::Runs);
                 repair.due.push(due);
             } else {
-                repair.staying += usize::from(due.process != Process::Stopped);
+                repair.staying += usize::from(is_voter && due.process != Process::Stopped);
             }
         }
         Ok(repair)
+    }
+
+    /// A host without its log is skipped instead of refused, because replacing its member needs the
+    /// others to run.
+    fn members_with_data<'a>(
+        &mut self,
+        spec: &Cluster,
+        all: &'a [Member],
+        backup: Option<&OpenedFiles>,
+    ) -> Result<Vec<MemberWithData<'a>>, ObserveError> {
+        let mut found = Vec::new();
+        for member in all.iter().filter(|it| it.has_database) {
+            let name = &member.spec.name;
+            let start = start_files::of(spec, member, all, backup)?;
+            if !start.lost.is_empty() {
+                ensure_last_used(spec, &member.spec, start.setup.data_dir(spec, name))?;
+            }
+            let log = start.setup.log_dir(spec, name);
+            match member.node.log_identity(&log)? {
+                Some((id, cluster)) => found.push(MemberWithData { member, start, id, cluster }),
+                None => self.skipped.push(format!(
+                    "{name} is left alone, because it has no log in {}. If that is lost, run etcdha \
+                     member replace {name}, or without a quorum etcdha recover.",
+                    log.display()
+                )),
+            }
+        }
+        Ok(found)
     }
 
     pub(crate) fn names(&self) -> Vec<NodeName> {
@@ -121,7 +182,7 @@ impl ExternalRepair {
 
     /// One sentence for each member that has lost something.
     pub(crate) fn sentences(&self) -> Vec<String> {
-        let sentence = |due: &Due| {
+        let sentence = |due: &MemberRepair| {
             let lost = Vec::from_iter(due.lost().iter().map(|it| it.display().to_string()));
             let lost = some_of(lost.iter().map(String::as_str));
             (!lost.is_empty()).then(|| format!("{} gets back {lost}.", due.member.name))
@@ -131,22 +192,26 @@ impl ExternalRepair {
 
     /// Returns true if members that still run are restarted, and too few others keep running.
     pub(crate) fn interrupts_quorum(&self) -> bool {
-        let is_outdated = |due: &Due| matches!(due.process, Process::Outdated(_));
+        let is_outdated = |due: &MemberRepair| matches!(due.process, Process::Outdated(_));
         self.staying < self.quorum && self.due.iter().any(is_outdated)
     }
 
     /// Returns true if too few members are known to run afterwards, so that none can be seen to work.
     pub(crate) fn stays_without_quorum(&self) -> bool {
-        let started = self.due.iter().filter(|it| it.process != Process::Runs);
+        let started = self
+            .due
+            .iter()
+            .filter(|it| it.is_voter && it.process != Process::Runs);
         !self.due.is_empty() && self.staying + started.count() < self.quorum
     }
 
     /// The members that need certificates.
     pub(crate) fn uncertified(&self) -> impl Iterator<Item = &NodeName> {
         // A run that was killed may have left the certificates of etcd's clients.
-        let has_tls = |due: &Due| due.setup.ca().is_some();
-        let is_due =
-            move |due: &&Due| !due.to_issue.is_empty() || (due.is_continued && has_tls(due));
+        let has_tls = |due: &MemberRepair| due.setup.ca().is_some();
+        let is_due = move |due: &&MemberRepair| {
+            !due.to_issue.is_empty() || (due.is_continued && has_tls(due))
+        };
         self.due.iter().filter(is_due).map(|due| &due.member.name)
     }
 
@@ -171,7 +236,7 @@ impl ExternalRepair {
 
     fn steps(
         &self,
-        actions_of: impl Fn(&Due) -> Result<Vec<Action>, ObserveError>,
+        actions_of: impl Fn(&MemberRepair) -> Result<Vec<Action>, ObserveError>,
     ) -> Result<Vec<Step>, ObserveError> {
         let mut steps = Vec::new();
         for due in &self.due {
@@ -231,8 +296,8 @@ impl ExternalRepair {
         })
     }
 
-    /// Reads each member's files again before it is enabled. A drop-in that has outlived its unit
-    /// takes effect only now, and may change anything.
+    /// Reads each member's files again before it is enabled, because they may have changed since
+    /// the plan was made.
     pub(crate) fn ensure_startable(&self, spec: &Cluster) -> Result<(), ObserveError> {
         for due in &self.due {
             let (name, found) = (&due.member.name, read_setup(spec, &due.member, &due.node)?);
@@ -264,7 +329,7 @@ impl ExternalRepair {
         spec: &Cluster,
         deadline_seconds: u64,
     ) -> Result<Vec<Step>, ObserveError> {
-        let mut steps = self.steps(Due::restarts)?;
+        let mut steps = self.steps(MemberRepair::restarts)?;
         if !self.stays_without_quorum() {
             steps.extend(self.steps(|due| {
                 Ok(vec![Action::WaitRestarted(WaitRestarted {
@@ -282,7 +347,7 @@ impl ExternalRepair {
     }
 }
 
-impl Due {
+impl MemberRepair {
     fn lost(&self) -> BTreeSet<PathBuf> {
         let start_files = self.start_files.iter().map(|file| &file.path);
         start_files
@@ -342,17 +407,4 @@ fn process_of(member: &Member, setup: &EtcdSetup) -> Result<Process, ObserveErro
     } else {
         Process::Outdated((process.pid, process.started))
     })
-}
-
-/// A member with the data of another cluster would serve that cluster.
-fn ensure_one_cluster(
-    (first, cluster): (&NodeName, ClusterId),
-    (other, other_cluster): (&NodeName, ClusterId),
-) -> Result<(), Refusal> {
-    if cluster == other_cluster {
-        return Ok(());
-    }
-    let what = format!("the data on {first} and on {other} belongs to different clusters");
-    let fix = "move the outdated data away; etcdha status shows which cluster the others belong to";
-    Err(Refusal::new(RefusalId::TwoClusters, what, fix))
 }

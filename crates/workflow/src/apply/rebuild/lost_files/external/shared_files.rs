@@ -27,7 +27,7 @@ pub(super) struct SharedFiles {
 }
 
 /// The places in which one member's files are looked for.
-pub(super) struct Search<'a> {
+pub(super) struct FileSources<'a> {
     pub(super) spec: &'a Cluster,
     pub(super) member: &'a Member,
     pub(super) all: &'a [Member],
@@ -70,7 +70,7 @@ impl SharedFiles {
     }
 }
 
-impl Search<'_> {
+impl FileSources<'_> {
     /// `may_get_peer_key` is false once another member has been given the key of the CA for peers.
     pub(super) fn find(
         &self,

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin};
-use etcdha_host::node::{Node, service_among, service_file, specifiers};
+use etcdha_host::node::{Node, PlannedFiles, service_among, service_file, specifiers};
 use etcdha_host::stat;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::etcd_edit::{FlagChanges, pod_with};
@@ -196,31 +196,28 @@ fn service(
     if model.member.name != member.spec.name {
         wanted = adapted(spec, member, model.member, wanted)?;
     }
-    let own = etcd_service::find(&member.node, &spec.etcd.service.unit)?;
-    // A package's unit takes effect when the one that replaced it is lost, so that one is no model.
-    let unit = wanted
-        .files()
-        .next()
-        .map(|it| it.path.clone())
-        .unwrap_or_default();
-    let own = own.filter(|it| it.path == unit);
-    let (mut files, mut lost) = (Vec::new(), Vec::new());
+    let mut lost = Vec::new();
     for file in wanted.files() {
-        let present = own_file(&member.node, &file.path)?;
-        if present.is_none() && !file.text.is_empty() {
+        if !file.text.is_empty() && own_file(&member.node, &file.path)?.is_none() {
             // The unit comes last, so that a killed run leaves none without the files that it names.
             lost.insert(0, file.clone());
         }
-        files.push(present.unwrap_or_else(|| file.clone()));
     }
-    for file in own.iter().flat_map(|it| it.etcd.files()) {
-        if files.iter().all(|it| it.path != file.path) {
-            files.push(file.clone());
-        }
+    // A drop-in that has outlived its unit takes effect again, and may change anything.
+    let host = PlannedFiles {
+        node: &member.node,
+        planned: &lost,
+    };
+    let found = etcd_service::find_planned(host, &spec.etcd.service.unit)?;
+    let found = found.ok_or_else(|| impossible(member, "its unit is masked"))?;
+    if let Some(path) = found.missing_files.first() {
+        return Err(impossible(member, format!("they name {path}, which does not exist")).into());
     }
-    let etcd = compose(spec, &member.node, &files)?;
-    etcd.settings().map_err(|why| impossible(member, why))?;
-    Ok((EtcdSetup::of_service(unit, etcd), lost))
+    found
+        .etcd
+        .settings()
+        .map_err(|why| impossible(member, why))?;
+    Ok((EtcdSetup::of_service(found.path, found.etcd), lost))
 }
 
 fn adapted(
