@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::snapshot::packing::UnpackError;
 use etcdha_formats::snapshot::segments::At;
 use etcdha_model::{RefusalId, SnapshotLocation, some_of};
@@ -291,7 +292,7 @@ fn newest<'a>(
 
 /// True for `/var/lib/etcd`, and for the `member` within.
 fn is_data_directory(path: &Path) -> bool {
-    path.join("member/snap/db").is_file() || path.join("snap/db").is_file()
+    path.join(DATABASE).is_file() || path.join("snap/db").is_file()
 }
 
 /// Like [`open`], for a location that is already resolved.

@@ -19,3 +19,6 @@ pub use crc::Checksum;
 pub use snap::{SnapError, SnapFile, V2Accounts, bootstrap_snap, read_snap, snap_name};
 pub use v2_keys::V2Keys;
 pub use wal::{WalError, WalIdentity};
+
+/// The database, relative to its data directory.
+pub const DATABASE: &str = "member/snap/db";

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::datadir::schema::{BucketName, MemberJson};
 use etcdha_model::MemberId;
@@ -25,7 +26,7 @@ impl Node {
     /// # Errors
     /// The connection was lost.
     pub fn data_owner(&self, data_dir: &Path) -> Result<Option<DataOwner>, FileError> {
-        HostFile::parse(&self.path(data_dir.join("member/snap/db")), |database| {
+        HostFile::parse(&self.path(data_dir.join(DATABASE)), |database| {
             let (member_id, _) = self.log_identity(&data_dir.join("member/wal")).ok()??;
             DataOwner::find(database, member_id)
         })

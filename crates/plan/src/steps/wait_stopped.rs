@@ -9,6 +9,7 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_host::Hosts;
 use etcdha_host::files;
 use etcdha_host::files::FileError;
@@ -163,7 +164,7 @@ pub(super) async fn member_runs(
     node: &Node,
     member: Running<'_>,
 ) -> Result<Option<String>, FileError> {
-    if files::is_locked(node.path(member.data_dir.join("member/snap/db")))? {
+    if files::is_locked(node.path(member.data_dir.join(DATABASE)))? {
         let path = member.data_dir.display();
         return Ok(Some(format!("its database in {path} is in use")));
     }

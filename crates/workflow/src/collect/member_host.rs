@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::snapshot::StoredCluster;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, service_file};
@@ -94,7 +95,7 @@ pub(super) fn data(spec: &Cluster, node: &Node, setup: Option<&EtcdSetup>) -> Fa
         let is_doubtful = is_declared_only
             && !data.has_log
             && (!stat::exists(node.path(&data.path))?
-                || stat::exists(node.path(data.path.join("member/snap/db")))?);
+                || stat::exists(node.path(data.path.join(DATABASE)))?);
         if !is_doubtful {
             return Ok(Fact::Known(data));
         }

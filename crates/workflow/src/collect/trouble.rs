@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, pod_log};
 use etcdha_host::{probe, stat, systemd};
@@ -35,7 +36,7 @@ pub(super) fn add(spec: &Cluster, member: &MemberSpec, now: Timestamp, host: &mu
             Some(trouble)
         })),
         None if spec.topology_of(member) == Topology::External => {
-            let database = spec.data_dir(&member.name).join("member/snap/db");
+            let database = spec.data_dir(&member.name).join(DATABASE);
             Fact::read(stat::has_content(node.path(database)).map(|has_database| {
                 Some(Trouble {
                     may_have_log_elsewhere: has_database,

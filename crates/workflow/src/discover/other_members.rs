@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterView, MemberInfo, observe_all};
+use etcdha_formats::datadir::DATABASE;
 use etcdha_host::probe::resolve;
 use etcdha_host::{Host, Hosts, parallel_map};
 use etcdha_inventory::matching::MatchBy;
@@ -72,9 +73,7 @@ pub fn cluster_of_members(view: &ClusterView) -> Option<ClusterSpec> {
 /// Returns the members that the database on the host lists. `--initial-cluster` won't do, because on
 /// the first member it names only that member.
 fn stored_members(reading: &HostReading) -> Option<Vec<MemberInfo>> {
-    let database = reading
-        .host
-        .path(reading.spec.etcd.data_dir.join("member/snap/db"));
+    let database = reading.host.path(reading.spec.etcd.data_dir.join(DATABASE));
     let stored = members_in(&database).ok()??.into_iter();
     let listed = stored.map(|member| MemberInfo {
         id: MemberId(member.id),

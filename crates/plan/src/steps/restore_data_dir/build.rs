@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::thread;
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::snapshot::HashKv;
 use etcdha_formats::snapshot::restore::{
     BootstrapCluster, BootstrapMember, Edit, Image, RestoreError, Rewritten, SEGMENT_BYTES,
@@ -50,7 +51,7 @@ pub(super) fn make(
     if wal.is_some() {
         built.dir(segments.clone());
     }
-    let db = contents.join("member/snap/db");
+    let db = contents.join(DATABASE);
     built.files.push(db.clone());
     let (database, rewritten) = write_database(params, paths, &founding, &db, shared)?;
     let segment = segments.join(SEGMENT_NAME);

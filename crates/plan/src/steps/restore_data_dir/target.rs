@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::snapshot::restore::{
     Image, RestoreError, SEGMENT_NAME, bootstrap_segment, summarize,
 };
@@ -222,7 +223,7 @@ fn restored_files(
     let Some(member) = founding.member(&params.member) else {
         return Ok(None);
     };
-    let db = paths.data.join("member/snap/db");
+    let db = paths.data.join(DATABASE);
     let is_ours = occupants(&paths.data)? == ["member"]
         && db.is_file()
         && is_untouched(&wal_path(&paths), &bootstrap_segment(&founding, member))?;

@@ -5,6 +5,7 @@
 //! writes. So every source of member lists is consulted: the snapshot, the databases on the hosts,
 //! and the running members.
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::snapshot::StoredCluster;
 use std::time::Duration;
 
@@ -145,7 +146,7 @@ fn host_member_list(member: &ObservedMember) -> Result<Option<MemberList>, FileE
     let Some(data) = member.data.as_ref().filter(|data| data.has_member) else {
         return Ok(None);
     };
-    let path = member.host.path(data.data_dir.path.join("member/snap/db"));
+    let path = member.host.path(data.data_dir.path.join(DATABASE));
     let known_by = format!("the data on {}", member.name);
     Ok(members_in(&path)?.map(|members| MemberList { known_by, members }))
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use etcdha_clients::etcd::MemberView;
+use etcdha_formats::datadir::DATABASE;
 use etcdha_host::files::FileError;
 use etcdha_host::node::HOST_STATE;
 use etcdha_host::{space, stat};
@@ -48,7 +49,7 @@ impl Reserve {
         }
         let quota = value("quota-backend-bytes").and_then(|text| text.parse().ok());
         let quota = quota.filter(|quota| *quota > 0).unwrap_or(DEFAULT_QUOTA);
-        let database = directories.first().map(|it| it.join("member/snap/db"));
+        let database = directories.first().map(|it| it.join(DATABASE));
         let database = database.and_then(|path| stat::at(&path).ok()?);
         let size = database.map_or(0, |found| found.size);
         Self {

@@ -1,5 +1,6 @@
 //! Reads what a host of an external etcd still has. Read-only.
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{stat, systemd};
@@ -43,7 +44,7 @@ pub(crate) fn observe(
     }
     let database = match &setup {
         Some(setup) => setup.database(spec, &member.name),
-        None => spec.data_dir(&member.name).join("member/snap/db"),
+        None => spec.data_dir(&member.name).join(DATABASE),
     };
     Ok(Some(Member {
         spec: member.clone(),
