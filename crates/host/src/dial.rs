@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::batched_socket::BatchedSocket;
 use super::hosts::Hosts;
 
 /// Timeout for connecting through one host, before the next route is tried.
@@ -30,11 +31,24 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 /// An open connection.
 pub type Stream = Box<dyn Duplex>;
 
+/// When a connection's bytes are read.
+#[derive(Clone, Copy, Debug)]
+pub enum Reading {
+    AtOnce,
+    /// Small messages are delayed a little, so that many are read together. This has no effect on a
+    /// connection through ssh.
+    InBatches,
+}
+
 /// Connects to a port.
 ///
 /// # Errors
 /// The error of the last route that was tried.
 pub async fn dial(hosts: &Hosts, host: &Host, port: u16) -> io::Result<Stream> {
+    connect(hosts, host, port, Reading::AtOnce).await
+}
+
+async fn connect(hosts: &Hosts, host: &Host, port: u16, reading: Reading) -> io::Result<Stream> {
     let routes = hosts.routes_to(host, port);
     for proxy in routes.proxies {
         let server = host.bare();
@@ -61,7 +75,10 @@ pub async fn dial(hosts: &Hosts, host: &Host, port: u16) -> io::Result<Stream> {
     };
     let stream = connected?;
     stream.set_nodelay(true)?;
-    Ok(Box::new(stream))
+    Ok(match reading {
+        Reading::AtOnce => Box::new(stream),
+        Reading::InBatches => Box::new(BatchedSocket::new(stream)?),
+    })
 }
 
 /// Connects to a port and completes the TLS handshake. The server is verified against `host`.
@@ -74,8 +91,25 @@ pub async fn dial_tls(
     port: u16,
     config: Arc<ClientConfig>,
 ) -> io::Result<Stream> {
+    dial_with(hosts, host, port, Some(config), Reading::AtOnce).await
+}
+
+/// Connects to a port, with TLS if a configuration is given.
+///
+/// # Errors
+/// As [`dial_tls`].
+pub async fn dial_with(
+    hosts: &Hosts,
+    host: &Host,
+    port: u16,
+    tls: Option<Arc<ClientConfig>>,
+    reading: Reading,
+) -> io::Result<Stream> {
+    let Some(config) = tls else {
+        return connect(hosts, host, port, reading).await;
+    };
     let name = server_name(host).map_err(io::Error::other)?;
-    let stream = dial(hosts, host, port).await?;
+    let stream = connect(hosts, host, port, reading).await?;
     Ok(Box::new(over_tls(stream, name, config).await?))
 }
 

@@ -2,6 +2,7 @@
 //! Everything that touches a host goes through here, as a [`Host`] or a [`HostPath`].
 
 pub mod access;
+mod batched_socket;
 pub mod bulk;
 pub mod client_key;
 pub mod containerd;

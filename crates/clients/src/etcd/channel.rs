@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use etcdha_host::Hosts;
-use etcdha_host::dial::{Stream, dial, dial_tls};
+use etcdha_host::dial::{Reading, Stream, dial_tls, dial_with};
 use etcdha_model::{ClientUrl, EtcdUrl, Host, Scheme};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -42,6 +42,7 @@ const ALERT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn connect(
     endpoint: &ClientUrl,
     access: &ClusterAccess,
+    reading: Reading,
 ) -> Result<Channel, ClusterError> {
     let fail = |cause: String| ClusterError::Connect {
         endpoint: endpoint.clone(),
@@ -59,8 +60,9 @@ pub(super) async fn connect(
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES);
     let (hosts, host, port) = (access.hosts.clone(), url.host.clone(), url.port);
-    let connector =
-        tower::service_fn(move |_: Uri| open(hosts.clone(), host.clone(), port, tls.clone()));
+    let connector = tower::service_fn(move |_: Uri| {
+        open(hosts.clone(), host.clone(), port, tls.clone(), reading)
+    });
     match tokio::time::timeout(access.timeout, builder.connect_with_connector(connector)).await {
         Ok(Ok(channel)) => Ok(channel),
         Ok(Err(error)) => {
@@ -120,11 +122,9 @@ async fn open(
     host: Host,
     port: u16,
     tls: Option<Arc<ClientConfig>>,
+    reading: Reading,
 ) -> io::Result<TokioIo<Stream>> {
-    let stream = match tls {
-        Some(config) => dial_tls(&hosts, &host, port, config).await,
-        None => dial(&hosts, &host, port).await,
-    };
+    let stream = dial_with(&hosts, &host, port, tls, reading).await;
     stream.map(TokioIo::new)
 }
 

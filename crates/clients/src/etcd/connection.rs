@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::Client;
+use etcdha_host::dial::Reading;
 use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
 use serde::{Deserialize, Serialize};
 
@@ -78,7 +79,16 @@ impl Connection {
     /// [`ClusterError::Connect`] with the root cause; [`ClusterError::Call`] if authentication
     /// fails.
     pub async fn open(endpoint: &ClientUrl, access: &ClusterAccess) -> Result<Self, ClusterError> {
-        let bare = connect(endpoint, access).await?;
+        Self::open_with(endpoint, access, Reading::AtOnce).await
+    }
+
+    /// Like [`Connection::open`], with a choice of when answers are read.
+    pub async fn open_with(
+        endpoint: &ClientUrl,
+        access: &ClusterAccess,
+        reading: Reading,
+    ) -> Result<Self, ClusterError> {
+        let bare = connect(endpoint, access, reading).await?;
         let token = match token(endpoint, &bare, access).await {
             Ok(token) => token,
             Err(status) => {

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use etcdha_host::dial::Reading;
 use etcdha_model::ClientUrl;
 use tokio::task::JoinSet;
 use tonic::client::Grpc;
@@ -103,7 +104,7 @@ async fn borrow(
     for other in access.endpoints.iter().filter(|other| *other != endpoint) {
         let (other, access, credentials) = (other.clone(), access.clone(), credentials.clone());
         asking.spawn(async move {
-            let channel = connect(&other, &access).await;
+            let channel = connect(&other, &access, Reading::AtOnce).await;
             let channel = channel.map_err(|error| error.to_string())?;
             let given = authenticate(channel, &credentials, timeout).await;
             given.map_err(|status| no_token_message(&status))

@@ -3,6 +3,8 @@
 //! The client library would decode each key and value, and a backup needs them byte for byte. So the
 //! messages are written out here. Field numbers: etcd's `api/etcdserverpb/rpc.proto`.
 
+use std::future::ready;
+
 use etcd_client::GetOptions;
 use etcdha_model::Revision;
 use http_body_util::{BodyExt as _, Full};
@@ -23,6 +25,9 @@ use super::hash_kv::is_compacted;
 use super::watch_stream::{Decoder, Watched};
 
 const CALL: &str = "Watch";
+
+/// How much of what has arrived is decoded before its events are returned.
+const BATCH_BYTES: usize = 64 << 10;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct WatchRequest {
@@ -167,19 +172,35 @@ impl Watch<'_> {
     }
 
     async fn next(&mut self) -> Result<Watched, Status> {
-        let ended = || Status::unavailable("the member has ended the watch");
         loop {
             if let Some(decoded) = self.decoder.decoded.pop_front() {
                 return decoded;
             }
-            let frame = self.body.frame().await.ok_or_else(ended)??;
-            if let Some(bytes) = frame.data_ref() {
-                self.decoder.feed(bytes)?;
-            } else {
+            // The events that came before an error may be the last writes of a dying cluster.
+            if let Err(status) = self.decode_batch().await {
+                self.decoder.decoded.push_back(Err(status));
+            }
+        }
+    }
+
+    /// Waits for one frame, and adds those that have arrived with it.
+    async fn decode_batch(&mut self) -> Result<(), Status> {
+        let ended = || Status::unavailable("the member has ended the watch");
+        let mut count = 0;
+        while count < BATCH_BYTES {
+            let frame = tokio::select! {
+                biased;
+                frame = self.body.frame() => frame.ok_or_else(ended)??,
+                () = ready(()), if count > 0 => break,
+            };
+            let Some(bytes) = frame.data_ref() else {
                 let status = frame.trailers_ref().and_then(Status::from_header_map);
                 let status = status.filter(|it| !it.message().is_empty());
                 return Err(status.unwrap_or_else(ended));
-            }
+            };
+            self.decoder.feed(bytes)?;
+            count += bytes.len();
         }
+        Ok(())
     }
 }

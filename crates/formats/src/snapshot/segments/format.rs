@@ -4,7 +4,7 @@
 //! `docs/reference/continuous-backup.md`.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Read as _};
 
 use etcdha_model::Sha256;
 use jiff::Timestamp;
@@ -26,8 +26,8 @@ pub const MAX_SEGMENT_BYTES: usize = 64 << 20;
 /// This is several times as many as a follower puts into one segment.
 const MAX_REVISIONS: u32 = 1 << 18;
 
-/// Higher levels need more memory than a follower may use.
-const COMPRESSION: Compression = Compression::Zstd(3);
+/// A follower shares its host with etcd, so it uses the level that needs the least memory and time.
+const COMPRESSION: Compression = Compression::Zstd(1);
 
 /// A point in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,6 +184,11 @@ impl SegmentWriter {
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
+        [self.header().as_slice(), &self.revisions].concat()
+    }
+
+    /// Returns all that comes before the revisions.
+    fn header(&self) -> Vec<u8> {
         let mut bytes = MAGIC.to_vec();
         bytes.push(VERSION);
         bytes.extend(self.after.revision.to_be_bytes());
@@ -200,7 +205,6 @@ impl SegmentWriter {
             bytes.extend(hash.hash.to_be_bytes());
         }
         bytes.extend(self.count.to_be_bytes());
-        bytes.extend_from_slice(&self.revisions);
         bytes
     }
 
@@ -213,9 +217,10 @@ impl SegmentWriter {
             compression: Some(COMPRESSION),
             recipients: recipients.to_vec(),
         };
-        let (plain, mut packed) = (self.to_bytes(), Vec::new());
-        let size = plain.len() as u64;
-        pack(plain.as_slice(), size, &mut packed, &options, || true)?;
+        let (header, mut packed) = (self.header(), Vec::new());
+        let size = (header.len() + self.revisions.len()) as u64;
+        let plain = header.as_slice().chain(self.revisions.as_slice());
+        pack(plain, size, &mut packed, &options, || true)?;
         packed.shrink_to_fit();
         Ok(packed)
     }

@@ -49,6 +49,12 @@ pub struct FollowOptions {
 }
 
 impl FollowOptions {
+    /// The shortest time between two reports of progress. A busy cluster fills several segments a
+    /// second, and each report syncs files on a disk that may be etcd's.
+    fn progress_interval(&self) -> Duration {
+        self.interval / 2
+    }
+
     /// This is a minute by default. Asking for the users writes a raft entry.
     pub(super) fn settings_interval(&self) -> Duration {
         self.interval * 6
@@ -121,13 +127,15 @@ impl<'a> Followers<'a> {
     }
 
     async fn keep_reporting(&self) {
-        let (mut last, mut has_failed) = (None, false);
+        let (mut last, mut last_revision, mut has_failed) = (None, None, false);
         let mut reported = Instant::now();
         loop {
             let status = self.status();
-            let summary = Some((status.saved_revision, status.error.is_some()));
-            if summary != last || reported.elapsed() >= REPORT_INTERVAL {
-                (last, reported) = (summary, Instant::now());
+            let summary = Some((status.saved_revision.is_some(), status.error.is_some()));
+            let has_progress = status.saved_revision != last_revision
+                && reported.elapsed() >= self.options.progress_interval();
+            if summary != last || has_progress || reported.elapsed() >= REPORT_INTERVAL {
+                (last, last_revision, reported) = (summary, status.saved_revision, Instant::now());
                 let failure = self.report(status).await.err();
                 let is_new = !std::mem::replace(&mut has_failed, failure.is_some());
                 if let Some(error) = failure.filter(|_| is_new) {

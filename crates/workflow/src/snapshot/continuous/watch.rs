@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use etcdha_clients::etcd::{ClusterError, Connection, Watch, Watched};
 use etcdha_formats::snapshot::segments::Changes;
+use etcdha_host::dial::Reading;
 use etcdha_model::{ClientUrl, Revision};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
@@ -88,7 +89,7 @@ impl Follower<'_> {
         members: &mut Vec<ClientUrl>,
     ) -> Result<Infallible, WatchEnd> {
         let access = self.job.borrow().access.clone();
-        let watched = Connection::open(endpoint, &access).await?;
+        let watched = Connection::open_with(endpoint, &access, Reading::InBatches).await?;
         // Events that are not read yet would hold up the answers on the first connection.
         let calls = Connection::open(endpoint, &access).await?;
         let (cluster, listed) = calls.member_list().await?;
