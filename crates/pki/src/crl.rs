@@ -211,9 +211,12 @@ pub struct RevocationList {
 }
 
 impl RevocationList {
-    /// Returns true if a file is a whole list in DER format, whoever has signed it.
-    pub fn is_der(file: &[u8]) -> bool {
-        x509_parser::parse_x509_crl(file).is_ok_and(|(rest, _)| rest.is_empty())
+    /// Returns true if a file has a whole list, PEM or DER, whoever has signed it.
+    pub fn is_whole(file: &[u8]) -> bool {
+        let is_list =
+            |der: &[u8]| x509_parser::parse_x509_crl(der).is_ok_and(|(rest, _)| rest.is_empty());
+        is_list(file)
+            || pem_blocks(file).is_ok_and(|blocks| blocks.iter().any(|it| is_list(&it.contents)))
     }
 
     /// Reads a list, PEM or DER, and verifies that `authority` issued it.

@@ -15,7 +15,7 @@ use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
 use etcdha_pki::inspect::first_certificate;
-use etcdha_pki::key_beside;
+use etcdha_pki::{RevocationList, key_beside};
 use etcdha_plan::is_lost;
 
 use crate::hosts::encryption::{self, FoundEncryption};
@@ -97,17 +97,17 @@ impl<'a> Listing<'a> {
     /// Adds a file that a rebuild puts back, or else records it as missing.
     fn require(&mut self, path: &Path, purpose: FilePurpose) -> Result<(), FileError> {
         if !self.add(path, purpose)? {
-            self.lack(path);
+            self.lack(path, None);
         }
         Ok(())
     }
 
-    /// Records a file as missing, even if an empty one has been listed in its place.
-    fn lack(&mut self, path: &Path) {
+    /// Records a file as missing, even if an unusable one has been listed in its place.
+    fn lack(&mut self, path: &Path, why: Option<&str>) {
         self.host.files.retain(|file| file.path != path);
         let file = MissingFile {
             path: path.to_owned(),
-            why: None,
+            why: why.map(str::to_owned),
         };
         if !self.host.missing_files.contains(&file) {
             self.host.missing_files.push(file);
@@ -129,12 +129,16 @@ impl<'a> Listing<'a> {
             if stat::has_content(self.node.path(&path))? {
                 self.require(&path, FilePurpose::Shared)?;
             } else {
-                self.lack(&path);
+                self.lack(&path, None);
             }
         }
         for path in setup.revocation_lists() {
-            if let Some(digest) = program::digest(self.node.path(path))? {
+            let list = self.node.read(path)?.unwrap_or_default();
+            if RevocationList::is_whole(&list) {
+                let digest = hex(&Sha256::digest(&list));
                 self.host.revocation_lists.insert(path.to_owned(), digest);
+            } else if !list.is_empty() {
+                self.lack(path, Some("the revocation list is damaged"));
             }
         }
         self.add_peer_ca(setup)
@@ -301,7 +305,7 @@ fn add_pods(listing: &mut Listing<'_>, pki: &Path) -> Result<(), FileError> {
     let named = pods.iter().flat_map(|pod| pod.named_files(pki));
     let named: BTreeSet<PathBuf> = named.map(|file| file.path).collect();
     for path in lacking_files(node, &pods)?.intersection(&named) {
-        listing.lack(path);
+        listing.lack(path, None);
     }
     listing.host.sockets = shared.sockets.into_iter().collect();
     Ok(())

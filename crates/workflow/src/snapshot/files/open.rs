@@ -120,10 +120,10 @@ fn is_damaged_version(earlier: &[u8], later: &[u8]) -> bool {
     let is_config =
         |text: &str| EncryptionConfig::parse(text).is_ok_and(|it| !it.keys().is_empty());
     let is_pem = |text: &str| text.rfind("-----END ") > text.rfind("-----BEGIN ");
-    if RevocationList::is_der(later) {
+    if RevocationList::is_whole(later) {
         return false;
     }
-    let was_list = RevocationList::is_der(earlier);
+    let was_list = RevocationList::is_whole(earlier);
     let [earlier, later] = [earlier, later].map(|it| Zeroizing::new(file_text(it)));
     (is_config(&earlier) && EncryptionConfig::parse(&later).is_err())
         || ((was_list || is_pem(&earlier)) && !is_pem(&later))

@@ -8,7 +8,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::stat;
 use etcdha_inventory::EtcdSetup;
 use etcdha_model::{NodeName, counted};
-use etcdha_pki::key_beside;
+use etcdha_pki::{RevocationList, key_beside};
 use etcdha_plan::{Action, CopyFromMaster, FileToPut, PutFiles};
 
 use super::super::losses::lacking_for_member;
@@ -88,7 +88,7 @@ impl FileSources<'_> {
                 .map(Path::to_owned),
         );
         for path in BTreeSet::from_iter(issued.iter().chain(&others)) {
-            let is_found = shared.contains(path) && self.add(&mut found, path)?;
+            let is_found = shared.contains(path) && self.add(&mut found, setup, path)?;
             // The certificate of the CA that signs comes with the member's own ones.
             let is_issued = issued.contains(path) && setup.separate_peer_ca() != Some(path);
             if !is_found && !is_issued {
@@ -101,16 +101,24 @@ impl FileSources<'_> {
             && let Some(saved) = self.backup.and_then(OpenedFiles::peer_ca_key)
             && may_get_peer_key
             && !issued.is_empty()
-            && self.holder_of(&key)?.is_none()
+            && self.holder_of(setup, &key)?.is_none()
         {
             found.from_backup.push(to_put(&key, 0o600, saved));
         }
         Ok(found)
     }
 
-    fn holder_of(&self, path: &Path) -> Result<Option<&NodeName>, FileError> {
+    fn holder_of(&self, setup: &EtcdSetup, path: &Path) -> Result<Option<&NodeName>, FileError> {
+        let is_list = setup.revocation_lists().any(|list| list == path);
         for peer in self.all.iter().filter(|it| it.has_database) {
-            if stat::has_content(peer.node.path(path))? {
+            let is_usable = if is_list {
+                peer.node
+                    .read(path)?
+                    .is_some_and(|list| RevocationList::is_whole(&list))
+            } else {
+                stat::has_content(peer.node.path(path))?
+            };
+            if is_usable {
                 return Ok(Some(&peer.spec.name));
             }
         }
@@ -118,8 +126,13 @@ impl FileSources<'_> {
     }
 
     /// Returns false if no source has the file.
-    fn add(&self, found: &mut SharedFiles, path: &Path) -> Result<bool, FileError> {
-        if let Some(holder) = self.holder_of(path)? {
+    fn add(
+        &self,
+        found: &mut SharedFiles,
+        setup: &EtcdSetup,
+        path: &Path,
+    ) -> Result<bool, FileError> {
+        if let Some(holder) = self.holder_of(setup, path)? {
             found.copy(holder, path);
             return Ok(true);
         }
