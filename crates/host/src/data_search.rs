@@ -7,19 +7,17 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_model::file_text;
 
 use crate::files::{self, FileError};
 use crate::path::HostPath;
 use crate::remote::Request;
 
-/// The database, relative to its data directory.
-pub const DATABASE: &str = "member/snap/db";
-
 /// The number of levels that are searched. `/var/lib/etcd/default` is on the fourth.
 const MAX_DEPTH: usize = 4;
 
-/// The types of the mounted file systems that are entered.
+/// The types of the mounted file systems that are entered, even if they name no device.
 const LOCAL_TYPES: [&str; 9] = [
     "bcachefs", "btrfs", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs",
 ];
@@ -59,9 +57,11 @@ pub fn data_directories(root: impl Into<HostPath>) -> Result<Vec<PathBuf>, FileE
 /// Returns each mount point of a mount table, and whether the last mount there is a local one.
 fn mount_points(table: &str) -> BTreeMap<PathBuf, bool> {
     let mounts = table.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
+        let mut fields = line.split(' ');
+        let source = fields.next()?;
+        let is_disk = source.starts_with("/dev/") && source != "/dev/fuse";
         let path = PathBuf::from(fields.next()?.replace("\\040", " "));
-        Some((path, LOCAL_TYPES.contains(&fields.next()?)))
+        Some((path, is_disk || LOCAL_TYPES.contains(&fields.next()?)))
     });
     mounts.collect()
 }
@@ -83,7 +83,7 @@ mod tests {
         }
         write(
             "proc/self/mounts",
-            "/dev/sdb /ssd xfs rw 0 0\nnas:/ /my\\040nas nfs4 rw 0 0\n",
+            "/dev/sdb /ssd jfs rw 0 0\nnas:/ /my\\040nas nfs4 rw 0 0\n",
         );
         std::os::unix::fs::symlink("ssd", root.path().join("link")).unwrap();
         assert_eq!(

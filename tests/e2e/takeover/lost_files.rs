@@ -1,8 +1,10 @@
 //! `restore --files-only` on the hosts of an external etcd, which keep every write.
 
+use std::fs;
+
 use super::fixture::{Installed, NAMES, assert_has, edit, etcdha, shell};
 use super::layouts::{Layout, UNIT};
-use super::rebuild::{assert_revoked, back_up, discovered, with_revocation_list};
+use super::rebuild::{REVOKED, assert_revoked, back_up, discovered, with_revocation_list};
 use crate::guide::words;
 use crate::three_masters::apply::{Fault, interrupt_every_step};
 
@@ -106,6 +108,25 @@ fn of_a_script_with_a_ca_for_peers_and_a_revocation_list() {
 }
 
 #[test]
+fn a_damaged_revocation_list_is_neither_saved_nor_copied() {
+    let cluster = with_revocation_list();
+    let hosts = &cluster.hosts;
+    let list = |name| fs::read(hosts.host(name).path(REVOKED)).unwrap();
+    let whole = list("e1");
+    shell(hosts.host("e1"), &format!("truncate -s 100 {REVOKED}"));
+    back_up(&cluster);
+    shell(hosts.host("e2"), &format!("rm {REVOKED}"));
+    etcdha(hosts, 5, &format!("{FROM_PEERS} --wait 30s"));
+    assert_eq!(list("e2"), whole);
+
+    for name in NAMES {
+        shell(hosts.host(name), &format!("rm {REVOKED}"));
+    }
+    etcdha(hosts, 0, FROM_BACKUP);
+    assert_revoked(&cluster);
+}
+
+#[test]
 fn a_backup_with_an_earlier_ca_is_refused_before_any_change() {
     let cluster = discovered(Layout::Kubespray);
     let (hosts, e1) = (&cluster.hosts, cluster.hosts.host("e1"));
@@ -153,8 +174,14 @@ fn no_member_is_started_on_a_directory_that_it_has_left() {
         &etcdha(hosts, 3, FROM_PEERS),
         "set dataDir: /srv/etcd for e2",
     );
+    // The outdated data now looks as a recent copy of it would.
+    shell(e2, "touch /var/lib/etcd/member/snap/db");
+    let refusal = etcdha(hosts, 3, FROM_PEERS);
+    assert_has(&refusal, "/srv/etcd (raft index ");
+    assert_has(&refusal, "To keep /srv/etcd, rename /var/lib/etcd/member");
     assert!(!e2.path(UNIT).exists());
 
+    shell(e2, "mv /var/lib/etcd/member /var/lib/etcd/outdated");
     edit(
         hosts,
         "etcdha.yaml",
@@ -194,11 +221,13 @@ fn a_member_without_its_log_is_reported_and_the_others_are_repaired() {
     let cluster = discovered(Layout::Kubespray);
     let hosts = &cluster.hosts;
     cluster.etcdctl("e1", "put word second");
+    shell(hosts.host("e3"), "rm -r /var/lib/etcd/member/wal");
+    // The member still serves, but could not start again.
+    assert_has(&etcdha(hosts, 5, FROM_PEERS), "it has no log");
     for name in ["e2", "e3"] {
         stop(&cluster, name);
         lose_files(&cluster, name);
     }
-    shell(hosts.host("e3"), "rm -r /var/lib/etcd/member/wal");
     let output = etcdha(hosts, 5, FROM_PEERS);
     assert_has(&output, "The files of e2 are back");
     assert_has(&output, "etcdha member replace e3");

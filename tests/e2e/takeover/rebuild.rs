@@ -11,7 +11,7 @@ use crate::guide::words;
 use crate::support::{TIMEOUT, json};
 
 const RESTORE: &str = "restore backups/ --identity backup.key --yes";
-const REVOKED: &str = "/etc/etcd/shared/ca.crl";
+pub(super) const REVOKED: &str = "/etc/etcd/shared/ca.crl";
 const TOKEN_KEY: &str = "/etc/etcd/shared/token";
 
 pub(super) fn discovered(layout: Layout) -> Installed {

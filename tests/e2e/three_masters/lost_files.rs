@@ -159,4 +159,63 @@ fn masters_get_their_files_from_each_other_also_after_a_kill() {
     is_back(masters, before, &["m1", "m2", "m3", "w1"]);
     masters.wait_proven();
     assert_eq!(restore(masters, &documented(0))["result"], "unchanged");
+
+    a_member_in_doubt_and_a_removed_one_get_no_manifest(masters);
+    the_last_master_gets_its_manifest_and_is_then_recovered(masters);
+}
+
+fn lose_etcd_manifest(masters: &Masters, host: &str) {
+    delete(masters, host, "manifests/etcd.yaml");
+    wait::until("etcd to stop", READY, || {
+        masters.host(host).check(&["sh", "-c", "! pgrep -x etcd"])
+    })
+    .unwrap();
+}
+
+fn a_member_in_doubt_and_a_removed_one_get_no_manifest(masters: &Masters) {
+    let m3 = masters.host("m3");
+    let etcdctl = |command: &str| {
+        masters
+            .etcdctl(&masters.urls(&["m1"]), &words(command))
+            .stdout
+    };
+    m3.check(&words("cp -r /var/lib/etcd /var/lib/old"))
+        .unwrap();
+    etcdctl("put word later");
+    lose_etcd_manifest(masters, "m3");
+    m3.check(&words("touch /var/lib/old/member/snap/db"))
+        .unwrap();
+    refused(
+        masters,
+        3,
+        &documented(0),
+        "To keep /var/lib/etcd, rename /var/lib/old/member",
+    );
+    m3.check(&words("mv /var/lib/old/member /var/lib/old/unwanted"))
+        .unwrap();
+
+    let members = etcdctl("member list");
+    let listed = members.lines().find(|it| it.contains(", m3,")).unwrap();
+    etcdctl(&format!(
+        "member remove {}",
+        listed.split_once(',').unwrap().0
+    ));
+    let command = format!("{} --yes", documented(0));
+    let output = masters.run_expecting(5, &words(&command));
+    assert!(output.stderr.contains("m3 is left alone"), "{output:?}");
+    assert!(!m3.path("/etc/kubernetes/manifests/etcd.yaml").exists());
+}
+
+fn the_last_master_gets_its_manifest_and_is_then_recovered(masters: &Masters) {
+    lose_etcd_manifest(masters, "m1");
+    for name in ["m2", "m3"] {
+        masters.host(name).power_off().unwrap();
+    }
+    let command = format!("{} --yes", documented(1));
+    let output = masters.run_expecting(5, &words(&command)).stdout;
+    let output = Vec::from_iter(output.split_whitespace()).join(" ");
+    assert!(output.contains("is lost, run etcdha recover"), "{output}");
+    masters.run_expecting(0, &words("recover --without m2,m3 --yes"));
+    let read = masters.etcdctl(&masters.urls(&["m1"]), &words("get word"));
+    assert_eq!(read.stdout, "word\nlater\n");
 }

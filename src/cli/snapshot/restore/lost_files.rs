@@ -100,7 +100,8 @@ async fn apply_and_report(
     output: &Output,
 ) -> Outcome {
     let (spec, masters) = (planned.spec().clone(), planned.masters.clone());
-    let (members, remaining) = (planned.members.clone(), planned.problems.clone());
+    let (members, mut remaining) = (planned.members.clone(), planned.problems.clone());
+    let quorum_problem = planned.quorum_problem.clone();
     let change = Change {
         plan: planned.plan.clone(),
         args: args.change,
@@ -113,7 +114,12 @@ async fn apply_and_report(
             change.plan.warnings().for_each(|note| output.warn(note));
             None
         }
-        Some(_) => return Ok(ExitCode::Done),
+        Some(_) => {
+            for problem in &remaining {
+                output.warn(problem);
+            }
+            return Ok(ExitCode::Done);
+        }
         None => {
             let (active, guard) = change.begin(Some(Vec::new()), output)?;
             let receipt = active.receipt().display().to_string();
@@ -135,6 +141,7 @@ async fn apply_and_report(
             vec![format!("{error}; fix: etcdha doctor says what to do")],
         ),
     };
+    remaining.extend(quorum_problem.filter(|_| !problems.is_empty()));
     let report = RepairReport {
         masters,
         members,

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use etcdha_formats::snapshot::StoredCluster;
 use etcdha_host::files::FileError;
-use etcdha_host::node::Node;
+use etcdha_host::node::{DataDirState, Node};
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
-use etcdha_model::{ClusterId, MemberSpec, NodeName, RefusalId, Topology, some_of};
+use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, RefusalId, Topology, some_of};
 use etcdha_plan::{KUBELET_CONF, Plan, SET_ASIDE, is_lost};
 use etcdha_planner::credentials::ADMIN_CONF;
 
-use super::super::progress::cluster_of;
 use super::{data, external};
 use crate::apply::ApplyRequest;
 use crate::collect::pods::present_and_missing;
@@ -57,6 +57,8 @@ pub struct Losses {
     pub(super) masters: Vec<Master>,
     /// The members of an external etcd, if they are to be repaired too.
     pub(super) members: Vec<external::Member>,
+    /// The number of voting members of a stacked etcd, including those whose hosts are gone.
+    pub(super) stacked_voters: usize,
     /// The hosts that could not be read.
     pub(super) unreachable: Vec<NodeName>,
     /// True if an interrupted run is continued, which may not have started the programs yet.
@@ -71,8 +73,8 @@ pub(super) struct Master {
     /// The pods whose manifests it has.
     pub(super) pods: Vec<ComponentPod>,
     pub(super) etcd: Option<EtcdSetup>,
-    /// The cluster that its data belongs to, if etcd is stacked.
-    pub(super) cluster_id: Option<ClusterId>,
+    /// Its member, if etcd is stacked.
+    pub(super) stacked: Option<StackedMember>,
     pub(super) lost_manifests: Vec<Component>,
     /// The other files that it lacks, as far as its remaining manifests name them.
     pub(super) lost_files: BTreeSet<PathBuf>,
@@ -82,6 +84,22 @@ pub(super) struct Master {
     has_stopped_program: bool,
     /// True if a restore has taken its manifests away on purpose.
     has_manifests_aside: bool,
+}
+
+/// The member that a master's data belongs to.
+#[derive(Clone, Copy)]
+pub(super) struct StackedMember {
+    id: MemberId,
+    cluster: ClusterId,
+    role: Role,
+}
+
+/// What a member is according to the most advanced database.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Voter,
+    Learner,
+    Removed,
 }
 
 /// Reads the hosts. `unfinished` is the plan of an earlier run of this command that has not ended.
@@ -102,6 +120,7 @@ pub fn find(
     let mut losses = Losses {
         masters: Vec::new(),
         members: Vec::new(),
+        stacked_voters: spec.etcd_members().count(),
         unreachable: Vec::new(),
         is_continued: request.is_continued,
         is_demanded,
@@ -111,6 +130,9 @@ pub fn find(
             Ok(master) => losses.masters.extend(master?),
             Err(name) => losses.unreachable.push(name),
         }
+    }
+    if losses.repaired().next().is_some() && losses.ensure_one_cluster().is_ok() {
+        losses.read_roles(spec)?;
     }
     let begun = unfinished.map(Plan::targets).unwrap_or_default();
     let is_included = |member: &&MemberSpec| {
@@ -150,18 +172,29 @@ fn observe(request: &ApplyRequest, member: &MemberSpec) -> Result<Option<Master>
             lost_files.insert(path.into());
         }
     }
-    let (mut etcd, mut cluster_id) = (None, None);
+    let (mut etcd, mut stacked) = (None, None);
     if is_stacked {
         etcd = read_setup(spec, member, &node)?;
         let declared = spec.data_dir(&member.name);
         let directory = etcd
             .as_ref()
             .map_or(declared, |it| it.data_dir(spec, &member.name));
-        cluster_id = cluster_of(&node.data_dir(directory)?);
+        if let DataDirState::Member {
+            member_id,
+            cluster_id,
+            ..
+        } = node.data_dir(directory)?
+        {
+            stacked = Some(StackedMember {
+                id: member_id,
+                cluster: cluster_id,
+                role: Role::Voter,
+            });
+        }
     }
     // Data without a manifest is all that is left if the whole of /etc/kubernetes is gone.
     let has_lost_all = is_stacked && etcd.is_none();
-    if (is_stacked && cluster_id.is_none()) || !(has_control_plane || has_lost_all) {
+    if (is_stacked && stacked.is_none()) || !(has_control_plane || has_lost_all) {
         return Ok(None);
     }
     if let Some(setup) = &etcd {
@@ -172,7 +205,7 @@ fn observe(request: &ApplyRequest, member: &MemberSpec) -> Result<Option<Master>
         member: member.clone(),
         pods,
         etcd,
-        cluster_id,
+        stacked,
         lost_manifests,
         lost_files,
         outdated: Vec::new(),
@@ -230,8 +263,12 @@ pub(super) fn lacking_for_member(
 }
 
 impl Master {
+    fn has_role(&self, role: Role) -> bool {
+        self.stacked.is_some_and(|member| member.role == role)
+    }
+
     pub(super) fn lacks_etcd_manifest(&self) -> bool {
-        self.cluster_id.is_some() && self.etcd.is_none()
+        self.stacked.is_some() && self.etcd.is_none()
     }
 
     /// Returns true if one of its programs does not run, or its member accepts no new connections.
@@ -248,7 +285,7 @@ impl Master {
 
     /// The programs of its pods, in the order in which they depend on each other.
     pub(super) fn programs(&self) -> Vec<&'static str> {
-        let etcd = self.cluster_id.map(|_| "etcd").into_iter();
+        let etcd = self.stacked.map(|_| "etcd").into_iter();
         etcd.chain(Component::ALL.map(Component::name)).collect()
     }
 
@@ -281,7 +318,7 @@ impl Losses {
     /// Returns true if a master has certainly lost a file. Manifests that a restore has set aside are
     /// not lost.
     pub fn are_certain(&self) -> bool {
-        self.masters.iter().any(Master::has_certain_loss) && !self.has_manifests_aside()
+        self.repaired().any(Master::has_certain_loss) && !self.has_manifests_aside()
     }
 
     /// Returns true if an unfinished restore of the data has stopped pods.
@@ -310,7 +347,8 @@ impl Losses {
 
     /// The masters that get files, or whose programs have to be restarted.
     pub(super) fn repaired(&self) -> impl Iterator<Item = &Master> {
-        self.masters.iter().filter(|master| {
+        let current = self.masters.iter().filter(|it| !it.has_role(Role::Removed));
+        current.filter(|master| {
             master.has_certain_loss()
                 || (self.is_demanded && !master.lost().is_empty())
                 || !master.outdated.is_empty()
@@ -331,27 +369,62 @@ impl Losses {
         let clusters = self
             .masters
             .iter()
-            .filter_map(|it| Some((&it.member.name, it.cluster_id?)));
+            .filter_map(|it| Some((&it.member.name, it.stacked?.cluster)));
         data::ensure_one_cluster(
             clusters,
             "run kubeadm reset on the host that has the outdated data",
         )
     }
 
-    /// Counts the voting members of a stacked etcd, including those whose hosts are gone.
-    pub(super) fn stacked_voters(&self, spec: &Cluster) -> Result<usize, FileError> {
-        let stacked = self.masters.iter().filter(|it| it.cluster_id.is_some());
+    /// The masters that are left alone, because their members could never serve again.
+    pub(super) fn removed(&self) -> impl Iterator<Item = &NodeName> {
+        let removed = self.masters.iter().filter(|it| it.has_role(Role::Removed));
+        removed.map(|master| &master.member.name)
+    }
+
+    /// The masters that have the data of a voting member.
+    pub(super) fn voters(&self) -> impl Iterator<Item = &Master> {
+        self.masters.iter().filter(|it| it.has_role(Role::Voter))
+    }
+
+    /// Returns true if a stacked member is repaired, and too few voters have their data.
+    pub(super) fn stays_without_quorum(&self) -> bool {
+        self.repaired().any(|it| it.stacked.is_some())
+            && self.voters().count() * 2 <= self.stacked_voters
+    }
+
+    /// If no database can be read, each member of the cluster file still counts as a voter.
+    fn read_roles(&mut self, spec: &Cluster) -> Result<(), FileError> {
+        let stacked = self.masters.iter().filter(|it| it.stacked.is_some());
         let membership = data::latest_membership(stacked.map(|master| {
             let (name, setup) = (&master.member.name, master.etcd.as_ref());
             let directory = setup.map_or(spec.data_dir(name), |it| it.data_dir(spec, name));
             (spec.node(&master.member), directory)
         }))?;
-        Ok(membership.map_or(spec.etcd_members().count(), |it| it.voters(&[]).len()))
+        if let Some(membership) = membership {
+            self.set_roles(&membership);
+        }
+        Ok(())
+    }
+
+    fn set_roles(&mut self, membership: &StoredCluster) {
+        let ids = self.masters.iter().filter_map(|it| Some(it.stacked?.id.0));
+        let voters = membership.voters(&Vec::from_iter(ids));
+        self.stacked_voters = voters.len();
+        for member in self.masters.iter_mut().filter_map(|it| it.stacked.as_mut()) {
+            if data::is_removed(Some(membership), member.id) {
+                member.role = Role::Removed;
+            } else if !voters.contains(&member.id.0) {
+                member.role = Role::Learner;
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use etcdha_formats::datadir::schema::MemberJson;
+
     use super::*;
 
     fn master(name: &str, cluster: u64, manifests: &[Component], files: &[&str]) -> Master {
@@ -360,7 +433,11 @@ mod tests {
             member: MemberSpec::new(name.parse().unwrap(), address, Topology::External),
             pods: Vec::new(),
             etcd: None,
-            cluster_id: (cluster > 0).then_some(ClusterId(cluster)),
+            stacked: (cluster > 0).then_some(StackedMember {
+                id: MemberId(1),
+                cluster: ClusterId(cluster),
+                role: Role::Voter,
+            }),
             lost_manifests: manifests.to_vec(),
             lost_files: files.iter().map(PathBuf::from).collect(),
             outdated: Vec::new(),
@@ -373,6 +450,7 @@ mod tests {
         Losses {
             masters,
             members: Vec::new(),
+            stacked_voters: 3,
             unreachable: Vec::new(),
             is_continued: false,
             is_demanded: false,
@@ -392,6 +470,27 @@ mod tests {
         let mut stopped = master("m1", 0, &[Component::Apiserver], &[]);
         stopped.has_manifests_aside = true;
         assert!(!losses(vec![stopped]).are_certain());
+    }
+
+    #[test]
+    fn the_database_says_who_votes_and_who_was_removed() {
+        let with_members = |members: &[&str]| {
+            let members = members
+                .iter()
+                .map(|it| MemberJson::parse(it.as_bytes()).unwrap());
+            let mut losses = losses(vec![master("m1", 7, &[], &[])]);
+            losses.set_roles(&StoredCluster {
+                members: members.collect(),
+                ..StoredCluster::default()
+            });
+            (losses.are_certain(), losses.stays_without_quorum())
+        };
+        let (own, other) = (r#"{"id":1,"peerURLs":[]}"#, r#"{"id":2,"peerURLs":[]}"#);
+        let learner = |member: &str| member.replace('}', r#","isLearner":true}"#);
+        assert_eq!(with_members(&[own, &learner(other)]), (true, false));
+        assert_eq!(with_members(&[&learner(own), other]), (true, true));
+        assert_eq!(with_members(&[own, other]), (true, true));
+        assert_eq!(with_members(&[other]), (false, false));
     }
 
     #[test]

@@ -38,8 +38,6 @@ pub struct Repair {
     losses: Losses,
     sources: Sources,
     external: ExternalRepair,
-    /// The number of voting members, if etcd is stacked.
-    stacked_voters: usize,
 }
 
 /// All that is going to be done.
@@ -52,6 +50,9 @@ pub struct PlannedRepair {
     pub members: Vec<NodeName>,
     /// What is going to remain wrong.
     pub problems: Vec<String>,
+    /// What to report if the cluster does not work afterwards. It may work all the same, with
+    /// members whose hosts were not read.
+    pub quorum_problem: Option<String>,
     repair: Repair,
     phases: Vec<(Phase, PlannedPhase<()>)>,
 }
@@ -72,6 +73,7 @@ pub fn plan(
         cluster: saved_cluster,
     });
     let external = ExternalRepair::new(&request.spec, &losses.members, saved)?;
+    // A member may only seem to be removed, because the named directory is outdated.
     for master in losses.masters.iter().filter(|it| it.lacks_etcd_manifest()) {
         let directory = request.spec.data_dir(&master.member.name);
         data::ensure_last_used(&request.spec, &master.member, directory)?;
@@ -81,7 +83,6 @@ pub fn plan(
     sources.locate_etcd_ca(&mut spec, &losses);
     request.set_spec(spec);
     let repair = Repair {
-        stacked_voters: losses.stacked_voters(&request.spec)?,
         request,
         losses,
         sources,
@@ -113,25 +114,28 @@ pub fn plan(
         plan,
         masters,
         members: repair.external.names(),
-        problems: Vec::from_iter(
-            repair
-                .external
-                .stays_without_quorum()
-                .then(|| no_quorum.to_owned()),
-        ),
+        problems: repair.external.problems.clone(),
+        quorum_problem: repair.stays_without_quorum().then(|| no_quorum.to_owned()),
         repair,
         phases,
     })
 }
 
 impl Repair {
+    fn stays_without_quorum(&self) -> bool {
+        self.losses.stays_without_quorum() || self.external.stays_without_quorum()
+    }
+
     fn warnings(&self) -> Vec<String> {
-        let (masters, mut warnings) = (&self.losses.masters, self.external.skipped.clone());
-        let others = masters
-            .iter()
-            .filter(|it| !it.outdated.contains(&"etcd"))
-            .count();
-        if (others < masters.len() && others * 2 <= self.stacked_voters)
+        let removed = self.losses.removed().chain(&self.external.removed);
+        let mut warnings = Vec::from_iter(removed.map(|name| {
+            format!("{name} is left alone, because its member was removed from the cluster.")
+        }));
+        let (restarted, others): (Vec<_>, Vec<_>) = self
+            .losses
+            .voters()
+            .partition(|it| it.outdated.contains(&"etcd"));
+        if (!restarted.is_empty() && others.len() * 2 <= self.losses.stacked_voters)
             || self.external.interrupts_quorum()
         {
             let warning =

@@ -73,9 +73,7 @@ pub(in crate::apply::rebuild) fn restart(
 /// Without most of the members no apiserver can become ready, and the result says so.
 fn waits(repair: &Repair, master: &Master) -> Vec<Step> {
     let (spec, member) = (&repair.request.spec, &master.member);
-    let with_data = repair.losses.masters.len();
-    let lacks_members = master.cluster_id.is_some() && with_data * 2 <= repair.stacked_voters;
-    if lacks_members || repair.external.stays_without_quorum() {
+    if repair.stays_without_quorum() {
         return Vec::new();
     }
     let deadline_seconds = repair.request.add.wait_seconds;

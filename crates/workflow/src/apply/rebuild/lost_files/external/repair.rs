@@ -13,7 +13,7 @@ use etcdha_plan::{Action, EnableUnit, PutFiles, RestartProgram, Starter, Step, W
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 use etcdha_planner::member_files::chown_files;
 
-use super::super::data::{ensure_last_used, ensure_one_cluster, latest_membership};
+use super::super::data::{ensure_last_used, ensure_one_cluster, is_removed, latest_membership};
 use super::super::losses::{is_kubelets, lacking_for_member};
 use super::super::phase::{remove_empty, still_lacks, write_manifest};
 use super::super::restart;
@@ -34,8 +34,10 @@ pub(crate) struct ExternalRepair {
     staying: usize,
     /// The number of voting members that have to run.
     quorum: usize,
-    /// A sentence for each host that lacks files, and is left alone.
-    pub(crate) skipped: Vec<String>,
+    /// The hosts that are left alone because their members were removed.
+    pub(crate) removed: Vec<NodeName>,
+    /// A problem for each host that is left alone because it has no log.
+    pub(crate) problems: Vec<String>,
 }
 
 /// A host that has a member's database and log.
@@ -100,13 +102,8 @@ impl ExternalRepair {
         } in found
         {
             let name = &member.spec.name;
-            if membership
-                .as_ref()
-                .is_some_and(|stored| stored.members.iter().all(|it| it.id != id.0))
-            {
-                repair.skipped.push(format!(
-                    "{name} is left alone, because its member was removed from the cluster."
-                ));
+            if is_removed(membership.as_ref(), id) {
+                repair.removed.push(name.clone());
                 continue;
             }
             let is_voter = voters.as_ref().is_none_or(|ids| ids.contains(&id.0));
@@ -165,10 +162,15 @@ impl ExternalRepair {
             }
             let log = start.setup.log_dir(spec, name);
             match member.node.log_identity(&log)? {
-                Some((id, cluster)) => found.push(MemberWithData { member, start, id, cluster }),
-                None => self.skipped.push(format!(
-                    "{name} is left alone, because it has no log in {}. If that is lost, run etcdha \
-                     member replace {name}, or without a quorum etcdha recover.",
+                Some((id, cluster)) => found.push(MemberWithData {
+                    member,
+                    start,
+                    id,
+                    cluster,
+                }),
+                None => self.problems.push(format!(
+                    "{name} is left alone, because it has no log in {}; fix: if that is lost, run \
+                     etcdha member replace {name}, or without a quorum etcdha recover",
                     log.display()
                 )),
             }
