@@ -15,6 +15,7 @@ mod late_writes;
 mod notes;
 mod observe;
 mod observed;
+mod origin;
 mod plan;
 mod preflight;
 mod running;
@@ -37,6 +38,8 @@ pub(crate) use observed::{
     UnreadableMember,
 };
 pub use observed::{MemberSupervisor, Observed};
+#[cfg(test)]
+pub(crate) use origin::SnapshotOrigin;
 pub use plan::{PlannedRestore, plan};
 pub use preflight::bump_after_earlier_restores;
 #[cfg(test)]

@@ -57,6 +57,11 @@ pub(super) fn notes(
         return notes;
     }
     notes.push(format!("Snapshot: revision {}.", summary.revision));
+    if let Some(origin) = observed.origin.describe_if_foreign()
+        && !request.is_recovery()
+    {
+        notes.push(format!("Origin: {origin}."));
+    }
     notes.push(present_state(observed, cluster, summary.revision));
     let dropped = observed.dropped_v2_keys(cluster.cluster_id);
     if !dropped.is_empty() {
@@ -123,9 +128,15 @@ fn present_state(observed: &Observed, cluster: &RestoredCluster, revision: i64) 
     let old = observed.running.iter();
     let old = old.filter(|member| member.cluster_id != cluster.cluster_id);
     match old.max_by_key(|member| member.revision) {
-        Some(newest) if newest.revision.0 <= revision => format!(
-            "Now: revision {} on {}, before the snapshot: what is there is replaced.",
-            newest.revision.0, newest.name
+        Some(newest) if newest.revision.0 < revision || !observed.origin.is_this_cluster => {
+            format!(
+                "Now: revision {} on {}. What was written there will be lost, unless the snapshot has it.",
+                newest.revision.0, newest.name
+            )
+        }
+        Some(newest) if newest.revision.0 == revision => format!(
+            "Now: revision {revision} on {}, the same as the snapshot's.",
+            newest.name
         ),
         Some(newest) => format!(
             "Now: revision {} on {}. {} will be lost.",

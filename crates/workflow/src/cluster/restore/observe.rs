@@ -28,6 +28,7 @@ use super::encryption;
 use super::observed::{
     InspectedSnapshot, MemberSupervisor, Observed, ObservedApiserver, ObservedData, ObservedMember,
 };
+use super::origin::SnapshotOrigin;
 use super::{ClusterRestoreRequest, bootstrap_guard, running, undeclared, urls};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{control_plane, find_manifest, find_manifest_in};
@@ -118,7 +119,8 @@ pub async fn observe(
                 .reserve_space_for(&member.host, &snapshot.contents);
         }
     }
-    let undeclared = undeclared::find(request, &members, access);
+    let origin = SnapshotOrigin::find(request, &members);
+    let undeclared = undeclared::find(request, &members, &origin, access);
     let (undeclared, (running, unreadable)) =
         tokio::join!(undeclared, running::find(request, &members, access));
     Ok(Observed {
@@ -127,6 +129,7 @@ pub async fn observe(
         undeclared: undeclared?,
         stored_values: encryption::stored_values(request, &snapshot, &apiservers)?,
         snapshot,
+        origin,
         self_ids: snapshot::restore::self_ids(),
         members,
         apiservers,

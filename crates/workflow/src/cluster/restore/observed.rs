@@ -11,6 +11,7 @@ use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revisi
 use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 
 use super::ClusterRestoreRequest;
+use super::origin::SnapshotOrigin;
 use super::undeclared::UndeclaredMember;
 use crate::hosts::encryption::FoundEncryption;
 use crate::hosts::etcd_setup::pod::FoundEtcd;
@@ -21,6 +22,7 @@ use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};
 #[derive(Clone, Debug)]
 pub struct Observed {
     pub snapshot: InspectedSnapshot,
+    pub origin: SnapshotOrigin,
     /// How its values are encrypted; empty if that matters to no apiserver.
     pub stored_values: BTreeSet<ValueGroup>,
     /// The user and group that etcdha runs as.

@@ -311,32 +311,58 @@ pub(super) fn check_running_cluster(
         let fix = format!("--bump-revision {bump} --mark-compacted");
         return Err(Refusal::new(RefusalId::BumpTooSmall, what, fix));
     }
-    // Members that lost their data bootstrap a new cluster on their own, which has nothing to lose.
-    let is_ahead = others().any(|member| member.has_quorum && member.revision.0 > snapshot);
+    let serving = others().filter(|member| member.has_quorum);
+    let served = serving.map(|member| member.revision.0).max();
+    let loss = served.and_then(|served| lost_writes(request, observed, snapshot, served));
     // Writes through the v2 API do not raise the revision.
     let v2_keys = new.map_or_else(Vec::new, |new| observed.dropped_v2_keys(new));
     let serves_v2_keys = !v2_keys.is_empty() && others().any(|member| member.has_quorum);
-    if request.replace_running || !(is_ahead || serves_v2_keys) {
+    if request.replace_running || (loss.is_none() && !serves_v2_keys) {
         return Ok(());
     }
-    let mut losses = Vec::new();
+    let mut losses = Vec::from_iter(loss);
     let mut fix = "keep what it has first: etcdha snapshot save".to_owned();
-    if is_ahead {
-        losses.push(lost(snapshot, newest));
-    }
     if serves_v2_keys {
         losses.push(format!("its {}", describe_v2_keys(&v2_keys)));
         fix += ", and a v2 client for the keys of that API, which no snapshot contains";
     }
     let names: Vec<_> = others().map(|member| member.name.to_string()).collect();
-    let what = format!(
+    let mut what = format!(
         "the cluster is running: {} answer{}, at revision {newest}\n{} would be lost",
         names.join(", "),
         if names.len() == 1 { "s" } else { "" },
         losses.join(" and ")
     );
+    if let Some(origin) = observed.origin.describe_if_foreign() {
+        what += &format!("\n{origin}");
+    }
     fix += "; to replace it anyway: --replace-running";
     Err(Refusal::new(RefusalId::ClusterLives, what, fix))
+}
+
+/// Describes the writes that a cluster which serves at revision `served` has and the snapshot lacks.
+///
+/// A lower revision than the snapshot's does not mean that the snapshot has those writes. It means
+/// that the two have different histories.
+fn lost_writes(
+    request: &ClusterRestoreRequest,
+    observed: &Observed,
+    snapshot: i64,
+    served: i64,
+) -> Option<String> {
+    if served <= INITIAL_REVISION {
+        return None;
+    }
+    let is_own = observed.origin.is_this_cluster || request.is_recovery();
+    if is_own && served > snapshot {
+        return Some(lost(snapshot, served));
+    }
+    // A member that has lost its data starts empty, and an apiserver fills it within seconds.
+    let was_refilled = !observed.apiservers.is_empty() || request.is_recovery();
+    if is_own && (served == snapshot || was_refilled) {
+        return None;
+    }
+    Some("all that was written to it".to_owned())
 }
 
 /// Revision of an etcd that nobody has written to.

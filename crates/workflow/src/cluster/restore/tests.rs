@@ -159,6 +159,10 @@ fn observed(request: &ClusterRestoreRequest) -> Observed {
             }),
             users: None,
         },
+        origin: SnapshotOrigin {
+            members: Vec::new(),
+            is_this_cluster: true,
+        },
         stored_values: [].into(),
         self_ids: ROOT,
         members: members.iter().map(|spec| member(spec)).collect(),
@@ -419,6 +423,34 @@ fn a_running_cluster_is_replaced_only_on_request() {
     // A member that lost its data bootstraps an empty cluster by itself.
     observed.running[0] = running("m1", OLD, 3, true);
     plan(&request, &observed).unwrap();
+}
+
+#[test]
+fn a_lower_revision_does_not_show_that_a_cluster_has_nothing_to_lose() {
+    let request = request();
+    // Each row says whether the snapshot is this cluster's, whether there are apiservers, which
+    // revision the cluster serves, and whether it may be replaced without a flag.
+    for (is_this_cluster, has_apiservers, revision, is_accepted) in [
+        (false, true, 1, true),
+        (false, true, 2, false),
+        (false, false, 2, false),
+        (false, true, REVISION, false),
+        (true, false, 1, true),
+        (true, false, 2, false),
+        (true, false, REVISION, true),
+        (true, true, 311, true),
+    ] {
+        let mut observed = observed(&request);
+        observed.origin.is_this_cluster = is_this_cluster;
+        observed.apiservers.retain(|_| has_apiservers);
+        observed.running.push(running("m2", OLD, revision, true));
+        let refusal = plan(&request, &observed).err();
+        assert_eq!(
+            refusal.map(|refusal| refusal.id.as_str()),
+            (!is_accepted).then_some("cluster-lives"),
+            "{is_this_cluster} {has_apiservers} {revision}"
+        );
+    }
 }
 
 #[test]

@@ -5,12 +5,10 @@
 //! writes. So every source of member lists is consulted: the snapshot, the databases on the hosts,
 //! and the running members.
 
-use etcdha_formats::datadir::DATABASE;
-use etcdha_formats::snapshot::StoredCluster;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection};
-use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::datadir::schema::MemberJson;
 use etcdha_host::files::FileError;
 use etcdha_host::tcp::{TcpProbeResult, probe};
@@ -19,6 +17,7 @@ use tokio::task::JoinSet;
 
 use super::ClusterRestoreRequest;
 use super::observed::{Observed, ObservedMember};
+use super::origin::SnapshotOrigin;
 use crate::Refusal;
 use crate::hosts::stored_members::members_in;
 
@@ -46,13 +45,20 @@ struct MemberList {
 pub(super) async fn find(
     request: &ClusterRestoreRequest,
     members: &[ObservedMember],
+    origin: &SnapshotOrigin,
     access: &ClusterAccess,
 ) -> Result<Vec<UndeclaredMember>, FileError> {
     let (mut lists, mut clusters) = running_member_lists(&request.spec, members, access).await;
     for member in members {
         lists.extend(host_member_list(member)?);
     }
-    lists.extend(snapshot_member_list(request, members));
+    // Restoring a copy elsewhere does not affect the original cluster.
+    if origin.is_this_cluster {
+        lists.push(MemberList {
+            known_by: "the snapshot".to_owned(),
+            members: origin.members.clone(),
+        });
+    }
     let identities = members.iter().filter_map(|m| m.data.as_ref()?.identity);
     clusters.extend(identities.clone().map(|(_, cluster)| cluster));
     let mut found: Vec<(MemberJson, String)> = Vec::new();
@@ -96,7 +102,11 @@ fn is_declared(spec: &ClusterSpec, member: &MemberJson) -> bool {
     members.any(|known| known.etcd_name() == member.name || has_url(spec, member, known))
 }
 
-fn has_url(spec: &ClusterSpec, member: &MemberJson, known: &etcdha_model::MemberSpec) -> bool {
+pub(super) fn has_url(
+    spec: &ClusterSpec,
+    member: &MemberJson,
+    known: &etcdha_model::MemberSpec,
+) -> bool {
     let declared_url = spec.peer_url(known);
     let mut urls = member.peer_urls.iter();
     urls.any(|url| {
@@ -149,32 +159,6 @@ fn host_member_list(member: &ObservedMember) -> Result<Option<MemberList>, FileE
     let path = member.host.path(data.data_dir.path.join(DATABASE));
     let known_by = format!("the data on {}", member.name);
     Ok(members_in(&path)?.map(|members| MemberList { known_by, members }))
-}
-
-/// Returns the snapshot's member list, unless none of its members is at one of our addresses:
-/// restoring a copy elsewhere does not affect the original cluster.
-fn snapshot_member_list(
-    request: &ClusterRestoreRequest,
-    hosts: &[ObservedMember],
-) -> Option<MemberList> {
-    let file = super::observe::snapshot_file(request).ok()?;
-    let members = StoredCluster::members_in(&Image::open(file).ok()?).ok()?;
-    let spec = &request.spec;
-    let hosts = request.members().zip(hosts);
-    let advertised = hosts.flat_map(|(known, host)| super::urls::peer_urls(request, known, host));
-    // Every cluster that never got a peer URL has the same one, on localhost.
-    let advertised = advertised.flatten().filter(|url| !url.0.host.is_loopback());
-    let advertised: Vec<_> = advertised.map(|url| url.to_string()).collect();
-    let is_here = members.iter().any(|member| {
-        member.peer_urls.iter().any(|url| advertised.contains(url))
-            || spec
-                .etcd_members()
-                .any(|known| has_url(spec, member, known))
-    });
-    is_here.then(|| MemberList {
-        known_by: "the snapshot".to_owned(),
-        members,
-    })
 }
 
 /// Returns the URL at which the member responds. Its address may have been reused, so an etcd that
