@@ -79,7 +79,12 @@ async fn a_database_shrinks_and_a_full_one_writes_again() {
     // Live data above the quota, with a member down.
     assert!(fill(hosts, 0..4, 4).await);
     edit(hosts, "etcdha.yaml", "16Mi", "2Mi");
-    etcdha(hosts, 0, "member restart --settings --yes");
+    let refusal = etcdha(hosts, 3, "member restart --settings --yes");
+    assert_has(&refusal, "[quota-too-small]");
+    for name in NAMES {
+        let by_hand = "sed -i s/16777216/2097152/ /etc/default/etcd && systemctl restart etcd";
+        shell(hosts.host(name), by_hand);
+    }
     assert!(!fill(hosts, 0..1, 1).await);
     shell(hosts.host("e3"), "systemctl stop etcd");
     assert_has(

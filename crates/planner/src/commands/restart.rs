@@ -73,9 +73,7 @@ pub(crate) fn plan_settings(cluster: &RollingCluster, names: &[NodeName]) -> Res
         let edit = settings_edit(spec, host, &release)?;
         let declared = declared_settings(&spec.etcd);
         let own = record_of(host).deleted(&host.setup.settings, &declared, &release);
-        if own.contains_key(QUOTA_FLAG) {
-            ensure_data_fits(member, &edit.flags)?;
-        }
+        ensure_data_fits(member, &edit.flags)?;
         deleted.extend(own);
         edits.push((member, host, edit));
     }
@@ -97,23 +95,30 @@ pub(crate) fn plan_settings(cluster: &RollingCluster, names: &[NodeName]) -> Res
     Ok(rolling.finish(COMMAND, "change the etcd settings"))
 }
 
-/// A quota that is deleted from the file must not stop all writes.
+/// Refuses a new quota that the database exceeds. One such member stops the writes of the whole
+/// cluster, and its alarm outlasts a rollback.
 fn ensure_data_fits(member: &Member, flags: &FlagChanges) -> Result<(), Refusal> {
-    let earlier = flags
-        .get(QUOTA_FLAG)
-        .and_then(|it| it.as_ref()?.parse().ok());
-    let quota = earlier.filter(|quota| *quota > 0).unwrap_or(DEFAULT_QUOTA);
+    let Some(new_value) = flags.get(QUOTA_FLAG) else {
+        return Ok(());
+    };
+    let quota = match new_value.as_deref().map(str::parse::<i64>) {
+        // etcd takes a negative value to mean that there is no quota.
+        Some(Ok(bytes)) if bytes < 0 => return Ok(()),
+        Some(Ok(bytes)) if bytes > 0 => bytes.unsigned_abs(),
+        _ => DEFAULT_QUOTA,
+    };
     let size = member.listed.status.as_ref().map_or(0, |it| it.db_size);
     if size < quota {
         return Ok(());
     }
     let what = format!(
-        "the cluster file no longer sets a quota, so {} would get one of {}, and its database has {}",
+        "with this cluster file {} would get a quota of {}, and its database has {}",
         member.spec.name,
         bytes(quota),
         bytes(size)
     );
-    let fix = "set etcd.quotaBackendBytes again, or shrink the database first: etcdha etcd defrag";
+    let fix =
+        "set a larger etcd.quotaBackendBytes, or shrink the database first: etcdha etcd defrag";
     Err(Refusal::new(RefusalId::QuotaTooSmall, what, fix))
 }
 

@@ -242,3 +242,19 @@ fn a_quota_that_the_database_needs_is_not_removed() {
         RefusalId::QuotaTooSmall
     );
 }
+
+#[test]
+fn a_quota_is_not_lowered_below_the_size_of_a_database() {
+    for (quota, refusal) in [(2 << 30, Some(RefusalId::QuotaTooSmall)), (4 << 30, None)] {
+        let mut inventory = with_deleted_quota(cluster(3, 0));
+        inventory
+            .declared
+            .as_mut()
+            .unwrap()
+            .etcd
+            .quota_backend_bytes = Some(quota);
+        let member = &mut inventory.etcd.known_mut().unwrap().members[1];
+        member.status.as_mut().unwrap().db_size = 3 << 30;
+        assert_eq!(change_settings(&inventory).err().map(|it| it.id), refusal);
+    }
+}
