@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use etcdha_model::{CaFiles, NodeName};
 use etcdha_pki::{CertificateKind, KeyKind, Name, PairPaths, TemplateFinding, TemplateSet};
 use etcdha_plan::{FileExpectation, WriteFile};
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 
 use crate::{PairState, PeerCa};
 
 /// What was found.
 #[derive(Clone, Debug)]
 pub struct Issuance {
+    pub observed_at: Timestamp,
     pub ca_files: CaFiles,
     /// The state of the CA.
     pub ca: CaState,
@@ -70,6 +71,8 @@ pub struct LeafState {
     pub certificate: Option<FileExpectation>,
     /// The state of its key, if pairs are being replaced.
     pub key: KeyState,
+    /// When the existing certificate expires.
+    pub not_after: Option<Timestamp>,
     /// The names in the existing certificate.
     pub names: Vec<String>,
     /// What a new certificate keeps of it.

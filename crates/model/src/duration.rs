@@ -53,6 +53,20 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     Ok(Duration::new(seconds, nanos))
 }
 
+/// Explains what to write instead of a certificate's lifetime such as `6m`, which is nearly always
+/// meant as months. Returns `None` for any other text.
+pub fn minutes_meant_as_months(text: &str) -> Option<String> {
+    const MINUTES_PER_DAY: f64 = 1440.0;
+    let count: f64 = text.strip_suffix('m')?.parse().ok()?;
+    (count > 0.0 && count < MINUTES_PER_DAY).then(|| {
+        format!(
+            "m means minutes, so write {}d for {count} months, or {}s if you do mean {count} minutes",
+            (count * 365.0 / 12.0).round(),
+            count * 60.0
+        )
+    })
+}
+
 /// Parses one number with its unit. Returns the nanoseconds and the remaining input.
 fn parse_part(text: &str) -> Result<(u128, &str), &'static str> {
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');

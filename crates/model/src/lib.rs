@@ -45,7 +45,7 @@ pub use command_names::{current_name, stored_name};
 pub use compression::{Compression, CompressionError};
 pub use counted::{counted, some_of};
 pub use drains::{Drains, DrainsError};
-pub use duration::{DurationError, parse_duration};
+pub use duration::{DurationError, minutes_meant_as_months, parse_duration};
 pub use endpoint::{Endpoint, EndpointError};
 pub use etcd_faults::{
     ETCD_FAULTS, EtcdFault, FORGOTTEN_PROMOTIONS, FaultScope, KILLED_WHILE_DEFRAGMENTING,

@@ -33,9 +33,7 @@ use crate::cli::{etcd, secrets};
 #[command(verbatim_doc_comment)]
 pub(super) struct RenewCaArgs {
     /// How long they are valid from now on [default: pki.caValidity, or 10y]
-    #[arg(long, value_name = "DURATION",
-          value_parser = |text: &str| parse_lifetime(text).map(|it| it.length),
-        help_heading = "Behaviour")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_validity, help_heading = "Behaviour")]
     validity: Option<SignedDuration>,
 
     #[command(flatten)]
@@ -156,4 +154,12 @@ pub(super) fn rotate(args: &RotateCaArgs, session: &Session, output: &Output) ->
             ExitCode::Problems
         })
     })?
+}
+
+fn parse_validity(text: &str) -> Result<SignedDuration, String> {
+    if let Some(advice) = etcdha_model::minutes_meant_as_months(text) {
+        return Err(advice);
+    }
+    let lifetime = parse_lifetime(text).map_err(|error| error.to_string())?;
+    Ok(lifetime.length)
 }

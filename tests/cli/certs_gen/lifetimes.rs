@@ -103,6 +103,11 @@ fn invalid_lifetimes_are_refused_before_anything_is_written() {
     for (args, said) in [
         ("--leaf-validity 0s", "is zero"),
         ("--leaf-validity 101y", "is too long"),
+        (
+            "--leaf-validity 6m",
+            "m means minutes, so write 183d for 6 months",
+        ),
+        ("--ca-validity 120m", "m means minutes"),
         ("--ca-validity soon", "is not a valid duration"),
         ("--leaf-validity -5m", "is not a valid duration"),
     ] {
@@ -112,4 +117,37 @@ fn invalid_lifetimes_are_refused_before_anything_is_written() {
         assert!(run.stderr.contains(said), "{}", run.stderr);
         assert!(!sandbox.has("pki"));
     }
+}
+
+#[test]
+fn no_command_takes_months_for_minutes() {
+    let sandbox = Sandbox::with_state();
+    expect(
+        0,
+        sandbox.run("init --member m1=10.0.0.11 --etcd-version 3.5.16 --leaf-validity 6m"),
+    );
+    expect(0, sandbox.run("certs gen --leaf-validity 5y"));
+    let before = sandbox.read(CERT);
+    for command in [
+        "certs renew --on operator --yes",
+        "certs gen --force --within 9999d --yes",
+        "certs renew-ca --validity 6m --yes",
+    ] {
+        let run = expect(2, sandbox.run(command));
+        assert!(run.stderr.contains("m means minutes"), "{}", run.stderr);
+    }
+    assert_eq!(sandbox.read(CERT), before);
+    let run = sandbox.run("lint");
+    assert!(run.all().contains("m means minutes"), "{}", run.all());
+}
+
+#[test]
+fn a_renewal_says_when_certificates_will_end_earlier_than_before() {
+    let sandbox = Sandbox::with_state();
+    expect(0, sandbox.run("certs gen --member m1=10.0.0.11"));
+    let renew = "certs renew --member m1=10.0.0.11 --on operator --dry-run --leaf-validity";
+    let shorter = expect(0, sandbox.run(&format!("{renew} 12h")));
+    assert!(shorter.all().contains("earlier than"), "{}", shorter.all());
+    let longer = expect(0, sandbox.run(&format!("{renew} 6y")));
+    assert!(!longer.all().contains("earlier than"), "{}", longer.all());
 }

@@ -120,7 +120,10 @@ fn certificates(pki: &PkiSpec) -> Vec<Field> {
     let hours = |text: &Option<String>| {
         let length: Duration = parse_duration(text.as_deref()?).ok()?;
         // Go's durations have no unit for days.
-        Some(Yaml::text(format!("{}h0m0s", length.as_secs() / 3600)))
+        let hours = length.as_secs() / 3600;
+        let is_usable =
+            hours > 0 && etcdha_model::minutes_meant_as_months(text.as_deref()?).is_none();
+        is_usable.then(|| Yaml::text(format!("{hours}h0m0s")))
     };
     let algorithm = pki.key_algorithm.and_then(algorithm_name).map(Yaml::text);
     [

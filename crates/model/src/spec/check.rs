@@ -363,7 +363,11 @@ fn validity(spec: &ClusterSpec, found: &mut Vec<Diagnostic>) {
                 let diagnostic = Diagnostic::error(path, format!("{path}: {text:?} is too long"));
                 found.push(diagnostic.expected("at most 100y"));
             }
-            Ok(_) => {}
+            // This is no error, because commands that issue nothing must still read the file.
+            Ok(_) => found.extend(crate::minutes_meant_as_months(text).map(|advice| {
+                let message = format!("{path}: nothing is issued for {text:?}: {advice}");
+                Diagnostic::warning(path, message)
+            })),
         }
     }
     let length = |text: &Option<String>| parse_duration(text.as_deref()?).ok();

@@ -87,6 +87,10 @@ pub(crate) fn lifetime(
     text: Option<&str>,
 ) -> Result<Option<jiff::SignedDuration>, IssuingError> {
     let Some(text) = text else { return Ok(None) };
+    if let Some(advice) = etcdha_model::minutes_meant_as_months(text) {
+        let reason = format!("{text:?} is less than a day: {advice}");
+        return Err(IssuingError::Lifetime { field, reason });
+    }
     match parse_lifetime(text) {
         Ok(parsed) => Ok(Some(parsed.length)),
         Err(error) => Err(IssuingError::Lifetime {

@@ -48,6 +48,7 @@ pub fn plan(request: &Planning<IssueRequest>, facts: &Issuance) -> Result<Plan, 
                 if replace {
                     decide_key_reuse(&mut issue, request, leaf, &mut keys);
                     name_notes.extend(changed_names(request, facts, node, leaf));
+                    name_notes.extend(earlier_expiry(facts, &issue, leaf));
                 }
                 leaves.push(issue);
             }
@@ -235,6 +236,24 @@ fn changed_names(
         ));
     }
     (!note.is_empty()).then(|| note.join(" "))
+}
+
+/// Warns if a certificate's successor will expire at least a day before it would have.
+fn earlier_expiry(facts: &Issuance, issue: &LeafIssue, leaf: &LeafState) -> Option<String> {
+    let profile = &issue.order.get()?.profile;
+    let old = leaf.not_after?;
+    let new = facts
+        .observed_at
+        .checked_add(profile.expiry - profile.backdate)
+        .ok()?;
+    (old.duration_since(new).as_hours() >= 24).then(|| {
+        format!(
+            "The new certificates of {} expire on {}, which is earlier than the present ones ({}).",
+            issue.node,
+            new.strftime("%Y-%m-%d"),
+            old.strftime("%Y-%m-%d")
+        )
+    })
 }
 
 /// True if certificates are being renewed and the node has none.

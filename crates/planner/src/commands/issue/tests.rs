@@ -31,6 +31,7 @@ pub(crate) fn issuance() -> Issuance {
         state: PairState::Valid,
         certificate: None,
         key: KeyState::Missing,
+        not_after: None,
         names: Vec::new(),
         retained: Retained::default(),
         bypassed_issuer: None,
@@ -45,6 +46,7 @@ pub(crate) fn issuance() -> Issuance {
         leaves: vec![leaf],
     };
     Issuance {
+        observed_at: jiff::Timestamp::UNIX_EPOCH,
         ca_files: CaFiles {
             cert: "/ca.crt".into(),
             key: "/ca.key".into(),

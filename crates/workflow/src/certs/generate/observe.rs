@@ -109,6 +109,7 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
         context_nodes.extend(selected.into_iter().map(|(node, _)| node));
     }
     let observed = Issuance {
+        observed_at: now,
         ca_files: files,
         ca,
         ca_fallback_node: spec.ca_fallback.as_ref().map(|used| used.node.clone()),
@@ -280,6 +281,7 @@ fn inspect_node(
         let replaces = request.existing != Existing::Keep && state != PairState::Missing;
         let served = found.as_ref().filter(|_| kind.is_dialled());
         leaves.push(LeafState {
+            not_after: found.as_ref().map(|it| it.not_after),
             bypassed_issuer: bytes
                 .as_deref()
                 .and_then(|file| bypassed_issuer(file, criteria.trusted)),
