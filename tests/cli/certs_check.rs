@@ -286,7 +286,10 @@ members:
 fn a_key_that_the_user_of_etcd_cannot_read_is_found() {
     let sandbox = Sandbox::with_state();
     sandbox.file("etcdha.yaml", SERVICES);
-    // The user is in the group of the files, and does not own them.
+    sandbox.file("hosts/e1/etc/hostname", "e1\n");
+    let run = sandbox.run("certs gen --hosts");
+    assert_eq!(run.code, 0, "{}", run.all());
+    // The user is added later. It is in the group of the files, and does not own them.
     sandbox.file(
         "hosts/e1/etc/passwd",
         "root:x:0:0::/:/bin/sh\netcd:x:54321:54321::/:/bin/false\n",
@@ -295,8 +298,6 @@ fn a_key_that_the_user_of_etcd_cannot_read_is_found() {
     let group = std::os::unix::fs::MetadataExt::gid(&group);
     let groups = format!("etcd:x:54321:\nssl:x:{group}:www,etcd\n");
     sandbox.file("hosts/e1/etc/group", &groups);
-    let run = sandbox.run("certs gen --hosts");
-    assert_eq!(run.code, 0, "{}", run.all());
     let dir = sandbox.path().join("hosts/e1/etc/kubernetes/pki");
     let mode = |path: &str, mode| {
         std::fs::set_permissions(dir.join(path), Permissions::from_mode(mode)).unwrap();
@@ -402,7 +403,7 @@ fn wrong_usage_says_what_to_type() {
     error: there is no cluster file
       looked for etcdha.yaml and /etc/etcdha/etcdha.yaml
     fix: write one for a running cluster: etcdha discover USER@HOST
-    fix: or for bare hosts: etcdha init --member m1=10.0.0.11
+    fix: or for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST
     fix: or name a directory: etcdha certs check DIR
     ");
     insta::assert_snapshot!(sandbox.run("certs check nowhere").all(), @r"

@@ -7,6 +7,7 @@ use etcdha_pki::{CertificateKind, KeyKind, Name, PairPaths, TemplateFinding, Tem
 use etcdha_plan::{FileExpectation, WriteFile};
 use jiff::{SignedDuration, Timestamp};
 
+use crate::joining::Account;
 use crate::{PairState, PeerCa};
 
 /// What was found.
@@ -54,8 +55,20 @@ pub struct NodeCerts {
     pub has_ca: Result<bool, String>,
     /// The step that gives it the CA for peers, if there is one and it lacks that.
     pub peer_ca_file: Option<WriteFile>,
+    /// It is `None` unless the files are those of a service that runs as another user than root.
+    pub service_access: Option<ServiceAccess>,
     /// Its pairs.
     pub leaves: Vec<LeafState>,
+}
+
+/// How the user of a member's service can read the member's TLS files.
+#[derive(Clone, Debug)]
+pub struct ServiceAccess {
+    pub account: Account,
+    /// The files that exist, and that this user can't read.
+    pub unreadable: Vec<PathBuf>,
+    /// The files that this user could not read once root has written them.
+    pub unreadable_if_written: Vec<PathBuf>,
 }
 
 /// A pair and what was found.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::issuance::ServiceAccess;
 use etcdha_inventory::joining::Account;
 use etcdha_manifest::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig, UrlForms,
@@ -130,6 +131,19 @@ fn etcd_config(
     }
 }
 
+/// The CA's certificate, and the pairs that etcd itself reads. The others belong to its clients.
+pub fn tls_files(cluster: &ClusterSpec, spec: &MemberSpec) -> Vec<PathBuf> {
+    let directory = &cluster.pki.host_dir;
+    let mut files = Vec::from_iter(cluster.etcd.has_tls().then(|| ca_in(directory, cluster)));
+    for kind in kinds_of(cluster, spec) {
+        if kind.is_dialled() {
+            let pair = pair_in(directory, cluster, spec, kind);
+            files.extend([pair.cert, pair.key]);
+        }
+    }
+    files
+}
+
 /// The step that lets the service's user read its keys and own `more`, or `None` for root.
 pub fn chown_files(
     cluster: &ClusterSpec,
@@ -137,16 +151,32 @@ pub fn chown_files(
     account: Account,
     more: Vec<PathBuf>,
 ) -> Option<Action> {
-    let directory = &cluster.pki.host_dir;
-    let mut owned = Vec::from_iter(cluster.etcd.has_tls().then(|| ca_in(directory, cluster)));
-    // The other key pairs belong to etcd's clients.
-    for kind in kinds_of(cluster, spec)
-        .into_iter()
-        .filter(|kind| kind.is_dialled())
-    {
-        let pair = pair_in(directory, cluster, spec, kind);
-        owned.extend([pair.cert, pair.key]);
+    chown_tls_files(cluster, account, tls_files(cluster, spec), more)
+}
+
+/// The step that follows those which write some TLS files of a member that is set up already. Files
+/// that its user can read keep their owner, because an installer may have chosen it.
+pub fn chown_unreadable_files(
+    cluster: &ClusterSpec,
+    access: &ServiceAccess,
+    written: &[&Path],
+) -> Option<Action> {
+    let new = access.unreadable_if_written.iter();
+    let new = new.filter(|path| written.contains(&path.as_path()));
+    let owned: Vec<_> = access.unreadable.iter().chain(new).cloned().collect();
+    if owned.is_empty() {
+        return None;
     }
+    chown_tls_files(cluster, access.account, owned, Vec::new())
+}
+
+fn chown_tls_files(
+    cluster: &ClusterSpec,
+    account: Account,
+    owned: Vec<PathBuf>,
+    more: Vec<PathBuf>,
+) -> Option<Action> {
+    let directory = &cluster.pki.host_dir;
     let mut traversable: Vec<PathBuf> = Vec::new();
     for file in &owned {
         let parents = file.ancestors().skip(1);

@@ -7,6 +7,7 @@ mod foreign;
 mod killed;
 mod leaves;
 mod lifetimes;
+mod owners;
 mod renew;
 mod second_run;
 mod templates;

@@ -10,7 +10,7 @@ use etcdha_pki::{inspect, kinds_of};
 use etcdha_plan::{
     Action, FileExpectation, PlaceCertificates, Plan, ReadyPair, Step, Transient, WriteFile,
 };
-use etcdha_planner::member_files::{ca_in, pair_in};
+use etcdha_planner::member_files::{ca_in, chown_unreadable_files, pair_in};
 use jiff::Timestamp;
 
 use super::open::{OpenedBundle, public_paths};
@@ -18,6 +18,7 @@ use super::{BundlingError, trusted};
 use crate::Refusal;
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, check_pair};
+use crate::certs::paths::service_access;
 use crate::hosts::identity;
 
 /// Plans the installation. Without `replace`, valid certificates are kept, and any other file that
@@ -65,7 +66,13 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
     }
     // Certificates come after the cluster file, which `undo` needs to check whether the member
     // votes.
-    actions.extend(certificates);
+    let written = certificates
+        .as_ref()
+        .map(Action::written)
+        .unwrap_or_default();
+    let access = service_access(spec, member)?;
+    let owners = access.and_then(|access| chown_unreadable_files(spec, &access, &written));
+    actions.extend(certificates.into_iter().chain(owners));
     let step = |action| Step::new(&member.name, action);
     Ok(Plan {
         command: "bundle apply".into(),

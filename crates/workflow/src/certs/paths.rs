@@ -6,14 +6,16 @@ use std::path::Path;
 
 use etcdha_host::access::{Blocker, Reader};
 use etcdha_host::files::FileError;
-use etcdha_host::node::Node;
+use etcdha_host::node::{Account, Node};
 use etcdha_host::{HostPath, stat};
-use etcdha_model::{MemberSpec, shell_word};
+use etcdha_inventory::issuance::ServiceAccess;
+use etcdha_model::{MemberSpec, Role, node_path, shell_word};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::check::InaccessibleFile;
-use etcdha_planner::member_files::{ca_in, pair_in};
+use etcdha_planner::member_files::{ca_in, pair_in, tls_files};
 
-use crate::hosts::identity;
+use super::generate::EXPOSED_MODE_BITS;
+use crate::hosts::{etcd_service, identity};
 use crate::{Cluster, Refusal};
 
 /// A member's certificate directory.
@@ -88,8 +90,8 @@ pub(crate) fn unreadable_by_etcd(
     if cluster.is_static_pod(member) || !is_on_host() {
         return Ok(Vec::new());
     }
-    let user = &cluster.etcd.service.user;
-    let Some(reader) = reader(&node, user)? else {
+    let user = &service_user(cluster, &node)?;
+    let Some((_, reader)) = reader(&node, user)? else {
         return Ok(Vec::new());
     };
     let pairs = [CertificateKind::Server, CertificateKind::Peer].map(|kind| {
@@ -108,8 +110,58 @@ pub(crate) fn unreadable_by_etcd(
         .collect())
 }
 
+/// Finds out which of a member's TLS files its etcd can't read, now or after they are written.
+/// Returns `None` if etcd runs as root, or if its user does not exist yet.
+///
+/// # Errors
+/// The host's unit, accounts or files can't be read.
+pub(crate) fn service_access(
+    cluster: &Cluster,
+    member: &MemberSpec,
+) -> Result<Option<ServiceAccess>, FileError> {
+    if cluster.is_static_pod(member) || !member.roles.contains(&Role::Etcd) {
+        return Ok(None);
+    }
+    let node = cluster.node(member);
+    let found = reader(&node, &service_user(cluster, &node)?)?;
+    let Some((account, reader)) = found.filter(|(account, _)| account.uid != 0) else {
+        return Ok(None);
+    };
+    let mut access = ServiceAccess {
+        account,
+        unreadable: Vec::new(),
+        unreadable_if_written: Vec::new(),
+    };
+    let key_of = |kind| pair_in(&cluster.pki.host_dir, cluster, member, kind).key;
+    let keys = [CertificateKind::Server, CertificateKind::Peer].map(key_of);
+    for path in tls_files(cluster, member) {
+        let Some(file) = stat::at(node.path(&path))? else {
+            access.unreadable_if_written.push(path);
+            continue;
+        };
+        // The successor of a key that everybody could read is for its owner alone.
+        let loses_access =
+            keys.contains(&path) && file.mode & EXPOSED_MODE_BITS != 0 && file.uid != account.uid;
+        if reader.blocker(&node.host, &path)?.is_some() {
+            access.unreadable.push(path);
+        } else if loses_access {
+            access.unreadable_if_written.push(path);
+        }
+    }
+    Ok(Some(access))
+}
+
+/// The user that the host's unit names. The cluster file decides only while there is no unit.
+fn service_user(cluster: &Cluster, node: &Node) -> Result<String, FileError> {
+    let declared = &cluster.etcd.service;
+    Ok(match etcd_service::find(node, &declared.unit)? {
+        Some(found) => found.etcd.service.user.unwrap_or_else(|| "root".to_owned()),
+        None => declared.user.clone(),
+    })
+}
+
 /// Returns the user with all its groups, or `None` if the host has no such user.
-fn reader(node: &Node, user: &str) -> Result<Option<Reader>, FileError> {
+fn reader(node: &Node, user: &str) -> Result<Option<(Account, Reader)>, FileError> {
     let Some(account) = node.account(user)? else {
         return Ok(None);
     };
@@ -120,10 +172,11 @@ fn reader(node: &Node, user: &str) -> Result<Option<Reader>, FileError> {
         let is_member = fields.get(3)?.split(',').any(|member| member == user);
         fields.get(2)?.parse().ok().filter(|_| is_member)
     });
-    Ok(Some(Reader {
+    let reader = Reader {
         uid: account.uid,
         groups: std::iter::once(account.gid).chain(others).collect(),
-    }))
+    };
+    Ok(Some((account, reader)))
 }
 
 fn describe_barrier(barrier: Blocker, user: &str) -> InaccessibleFile {
@@ -134,7 +187,12 @@ fn describe_barrier(barrier: Blocker, user: &str) -> InaccessibleFile {
         gid,
         mode,
     } = barrier;
-    let (shown, user_word) = (shell_word(&path), shell_word(user));
+    // The command is pasted on the host, which does not know the form NODE:PATH.
+    let (place, shown) = match node_path(&path) {
+        Some((node, on_host)) => (format!("on {node}: "), shell_word(on_host)),
+        None => (String::new(), shell_word(&path)),
+    };
+    let user_word = shell_word(user);
     let verb = if is_dir { "enter" } else { "read" };
     InaccessibleFile {
         message: format!(
@@ -142,9 +200,9 @@ fn describe_barrier(barrier: Blocker, user: &str) -> InaccessibleFile {
              new connections fail"
         ),
         fix: if is_dir {
-            format!("chgrp \"$(id -g {user_word})\" {shown} && chmod g+x {shown}")
+            format!("{place}chgrp \"$(id -g {user_word})\" {shown} && chmod g+x {shown}")
         } else {
-            format!("chown {user_word} {shown}")
+            format!("{place}chown {user_word} {shown}")
         },
         path,
     }

@@ -17,6 +17,7 @@ use crate::Planning;
 use crate::issuing::{
     LeafDestination, assign_peer_ca, ca_fallback_note, chain_would_drop, leaf_issue, names_of,
 };
+use crate::member_files::chown_unreadable_files;
 use crate::request::{Existing, IssueRequest};
 
 /// Plans what is missing, or refuses.
@@ -112,6 +113,10 @@ fn writes(
     leaves: Vec<LeafIssue>,
     targets: Vec<CaTarget>,
 ) -> Vec<Step> {
+    let owners = facts.nodes.iter();
+    let owners: Vec<_> = owners
+        .filter_map(|node| owner_step(request, node, &leaves, &targets))
+        .collect();
     let mut steps = Vec::new();
     if !leaves.is_empty() {
         steps.push(local_step(Action::MakeLeaves(MakeLeaves { leaves })));
@@ -127,7 +132,27 @@ fn writes(
         let file = node.peer_ca_file.clone();
         steps.extend(file.map(|file| Step::new(&node.name, Action::WriteFile(file))));
     }
+    steps.extend(owners);
     steps
+}
+
+/// Returns the step that lets a node's etcd read its files. It is also due without new files, because
+/// an earlier run may have been killed before it.
+fn owner_step(
+    request: &Planning<IssueRequest>,
+    node: &NodeCerts,
+    leaves: &[LeafIssue],
+    targets: &[CaTarget],
+) -> Option<Step> {
+    let mut written = Vec::new();
+    for leaf in leaves.iter().filter(|leaf| leaf.on == node.on) {
+        written.push(leaf.cert_path.as_path());
+        written.extend((!leaf.keeps_key).then_some(leaf.key_path.as_path()));
+    }
+    let cas = targets.iter().filter(|target| target.on == node.on);
+    written.extend(cas.map(|target| target.path.as_path()));
+    let action = chown_unreadable_files(&request.spec, node.service_access.as_ref()?, &written)?;
+    Some(Step::new(&node.name, action))
 }
 
 /// A step on the machine this runs on.

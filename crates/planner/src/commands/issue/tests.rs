@@ -43,6 +43,7 @@ pub(crate) fn issuance() -> Issuance {
         ca_path: "/ca.crt".into(),
         has_ca: Ok(true),
         peer_ca_file: None,
+        service_access: None,
         leaves: vec![leaf],
     };
     Issuance {

@@ -20,6 +20,7 @@ use crate::certs::chain::bypassed_issuer;
 use crate::certs::issuing::{load_declared_authority, load_templates};
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, check_pair};
+use crate::certs::paths::service_access;
 use crate::certs::peer_ca;
 use crate::certs::signer::add_presented_issuers;
 use crate::hosts::ca_location::{ca_files, is_reachable};
@@ -97,6 +98,9 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
         &selected,
     )?;
     for (found, (node, member)) in nodes.iter_mut().zip(&selected) {
+        if request.destination == CertsDestination::Hosts {
+            found.service_access = service_access(spec, member)?;
+        }
         if let Some(ca) = peer_ca
             .as_ref()
             .filter(|_| member.roles.contains(&Role::Etcd))
@@ -320,6 +324,7 @@ fn inspect_node(
         ca_path,
         has_ca,
         peer_ca_file: None,
+        service_access: None,
         leaves,
     })
 }
