@@ -37,6 +37,15 @@ pub enum LocationError {
     /// The URL scheme is not supported.
     #[error("unknown URL scheme; expected a path, or s3://BUCKET/PREFIX")]
     Scheme,
+    /// The text has the form that scp, restic or rclone use for another machine.
+    #[error(
+        "this looks like a remote location, but would be a local path; expected a path, or \
+         s3://BUCKET/PREFIX. If it is a path, begin it with ./"
+    )]
+    LooksRemote,
+    /// The text is `-`.
+    #[error("snapshots are not written to standard output; expected a path, or s3://BUCKET/PREFIX")]
+    StandardOutput,
 }
 
 impl SnapshotLocation {
@@ -64,6 +73,20 @@ impl SnapshotLocation {
         match text.split_once("://") {
             Some((scheme, _)) if !scheme.contains('/') => Err(LocationError::Scheme),
             _ => Ok(Self::Path(text.into())),
+        }
+    }
+
+    /// Parses a location to which snapshots are written.
+    ///
+    /// # Errors
+    /// As [`SnapshotLocation::parse`], and for a path that was probably meant as another machine. A
+    /// backup that silently lands on the member's own disk is lost together with it.
+    pub fn parse_destination(text: &OsStr) -> Result<Self, LocationError> {
+        let location = Self::parse(text)?;
+        match location.path().map(Path::to_string_lossy) {
+            Some(path) if path == "-" => Err(LocationError::StandardOutput),
+            Some(path) if looks_remote(&path) => Err(LocationError::LooksRemote),
+            _ => Ok(location),
         }
     }
 
@@ -113,6 +136,18 @@ impl SnapshotLocation {
             Self::Object(_) => None,
         }
     }
+}
+
+/// True if there is a colon before the first slash, unless it is part of a time such as `12:30`.
+fn looks_remote(path: &str) -> bool {
+    let first_component = path.split('/').next().unwrap_or(path);
+    first_component
+        .split_once(':')
+        .is_some_and(|(before, after)| {
+            let hours = before.bytes().rev().take_while(u8::is_ascii_digit);
+            let minutes = after.bytes().take_while(u8::is_ascii_digit);
+            hours.count() < 2 || minutes.count() != 2
+        })
 }
 
 impl ObjectLocation {
@@ -182,6 +217,31 @@ mod tests {
 
     fn parse(text: &str) -> Result<SnapshotLocation, LocationError> {
         SnapshotLocation::parse(OsStr::new(text))
+    }
+
+    #[test]
+    fn a_remote_location_of_another_tool_is_no_local_destination() {
+        let destination = |text: &str| SnapshotLocation::parse_destination(OsStr::new(text));
+        for text in [
+            "s3:bucket/prod",
+            "s3:/bucket/",
+            "s3:bucket",
+            "sftp:user@host:/srv",
+            "admin@op:/srv/etcd",
+            "m1:/var/backups/etcd/",
+            "10.0.0.11:backups",
+        ] {
+            assert_eq!(destination(text), Err(LocationError::LooksRemote), "{text}");
+        }
+        assert_eq!(destination("-"), Err(LocationError::StandardOutput));
+        for text in [
+            "./s3:bucket",
+            "a/b:c",
+            "etcd-2027-01-02T12:30:00+00:00.db",
+            "s3://bucket/x",
+        ] {
+            assert_eq!(destination(text), parse(text), "{text}");
+        }
     }
 
     #[test]

@@ -60,7 +60,7 @@ pub(super) enum AddressingStyle {
 pub(super) fn location_parser() -> impl TypedValueParser<Value = SnapshotLocation> {
     OsStringValueParser::new().try_map(
         |text: OsString| -> Result<_, Box<dyn Error + Send + Sync>> {
-            Ok(match SnapshotLocation::parse(&text)? {
+            Ok(match SnapshotLocation::parse_destination(&text)? {
                 SnapshotLocation::Path(path) => SnapshotLocation::Path(std::path::absolute(path)?),
                 object @ SnapshotLocation::Object(_) => object,
             })

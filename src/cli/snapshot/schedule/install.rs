@@ -389,6 +389,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
         if members.is_none() && !only_writes {
             plan.notes.push(args.outsider_note(file.is_some())?);
         }
+        plan.notes.push(schedule.describe());
         plan.notes.extend(schedule.warnings());
     }
     if let Some(members) = members

@@ -11,7 +11,9 @@ use etcdha_host::node::{HOST_STATE, Node};
 use etcdha_host::stat;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, ResourceList, Scheme, Sha256};
+use etcdha_model::{
+    ClusterSpec, MemberSpec, NodeName, ResourceList, Scheme, Sha256, SnapshotLocation,
+};
 use etcdha_plan::FileToPut;
 use zeroize::Zeroizing;
 
@@ -314,6 +316,18 @@ impl ScheduleRequest {
         Ok(command)
     }
 
+    /// Returns a sentence that says where the snapshots go.
+    pub fn describe(&self) -> String {
+        let places = self.job.places().map(|place| match place {
+            SnapshotLocation::Path(path) => format!("{} on the job's own host", path.display()),
+            SnapshotLocation::Object(_) => place.to_string(),
+        });
+        format!(
+            "Snapshots are saved to {}.",
+            Vec::from_iter(places).join(" and ")
+        )
+    }
+
     /// Returns what the operator should know about these settings before they are installed.
     pub fn warnings(&self) -> Vec<String> {
         let (job, mut warnings) = (&self.job, Vec::new());
@@ -327,6 +341,12 @@ impl ScheduleRequest {
                 "No snapshot is ever deleted, so the job will fail when its disk is nearly full. \
                  Set {keep}."
             ));
+        }
+        if job.store.credentials.is_some() && job.places().all(|place| place.path().is_some()) {
+            warnings.push(
+                "The store's settings have no effect, because no location begins with s3://."
+                    .to_owned(),
+            );
         }
         warnings.extend(match self.file {
             _ if job.encoding.recipients.is_empty() => Some(format!(
