@@ -113,9 +113,22 @@ impl S3Client {
             method: Method::PUT,
             sign: &sign,
             headers: vec![(CONTENT_MD5, sum.clone())],
-            body,
+            body: body.clone(),
         });
-        Ok(etag(response.await?.header("etag")))
+        match response.await {
+            Ok(response) => Ok(etag(response.header("etag"))),
+            // An earlier attempt may have succeeded without an answer. A bucket that forbids
+            // overwriting then refuses every repetition.
+            Err(error) if is_refusal(&error) && self.has_contents(key, &body).await => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn has_contents(&self, key: &str, contents: &[u8]) -> bool {
+        // The size comes first, so that a large foreign object is not read into memory.
+        let size = self.size_of(key).await.ok().flatten();
+        size == Some(contents.len() as u64)
+            && matches!(self.get(key).await, Ok(Some(found)) if found == contents)
     }
 
     /// Performs a multipart upload. Returns the object's ETag and the expected one.
@@ -240,6 +253,11 @@ impl S3Client {
             Err(error) => Err(error),
         }
     }
+}
+
+/// True if the store has answered, and asking again would not help.
+fn is_refusal(error: &S3Error) -> bool {
+    error.status().is_some() && !error.is_transient()
 }
 
 /// Parses the response to CompleteMultipartUpload into an ETag or an error.

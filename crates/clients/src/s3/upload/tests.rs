@@ -161,3 +161,26 @@ fn another_region_is_named() {
     assert_eq!(listed.region(), Some("eu-north-1"));
     assert_eq!(ask().region(), None);
 }
+
+/// A bucket that forbids overwriting. It fails to answer the first upload, and keeps `stored`.
+fn write_once(stored: Vec<u8>) -> MockStore {
+    MockStore::start(move |requests| {
+        let locked = "<Error><Code>ObjectLockedByBucketPolicy</Code></Error>";
+        match requests.last().unwrap().method.as_str() {
+            "PUT" if requests.len() == 1 => (503, Vec::new(), Vec::new()),
+            "PUT" => (403, Vec::new(), locked.into()),
+            _ => put_back("", requests, |body| body.clone_from(&stored)),
+        }
+    })
+}
+
+#[test]
+fn a_refused_repetition_succeeds_only_if_the_store_has_these_bytes() {
+    let put = |store: &MockStore| run(store.client().put(KEY, vec![7; 1000]));
+    put(&write_once(vec![7; 1000])).unwrap();
+    upload(&write_once(vec![7; 1000]), 1000).unwrap();
+
+    let other = write_once(vec![8; 1000]);
+    assert_eq!(put(&other).unwrap_err().status(), Some(403));
+    assert!(other.requests().iter().all(|it| it.method != "DELETE"));
+}
