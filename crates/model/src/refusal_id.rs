@@ -166,6 +166,7 @@ refusal_ids! {
     PackagesUnfit "packages-unfit",
     PeerUrlInUse "peer-url-in-use",
     PeerUrlLoopback "peer-url-loopback",
+    PodRejected "pod-rejected",
     PortInUse "port-in-use",
     ProgramMissing "program-missing",
     ProgramShadowed "program-shadowed",

@@ -4,6 +4,7 @@
 pub(crate) mod apply;
 mod bare;
 mod endpoint;
+mod endpoint_guards;
 mod expired;
 mod first_restart;
 mod frontend;

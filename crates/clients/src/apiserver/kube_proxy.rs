@@ -11,7 +11,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use etcdha_host::Hosts;
 use etcdha_host::http::request::{self, HttpErrorKind, HttpRequest};
 use etcdha_model::{Endpoint, EtcdUrl, Host};
+use hyper::Method;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::access::ApiAccess;
 use super::config_map::config_map_entry;
@@ -21,6 +23,7 @@ use super::pod::Pod;
 const NAME: &str = "kube-proxy";
 const DAEMON_SET: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
 const SELECTOR: &str = "labelSelector=k8s-app%3Dkube-proxy";
+const CONTROLLER: &str = "system:serviceaccount:kube-system:daemon-set-controller";
 const METRICS_PORT: u16 = 10249;
 const LAST_SYNC: &str = "kubeproxy_sync_proxy_rules_last_timestamp_seconds";
 
@@ -34,6 +37,12 @@ pub struct KubeProxy {
     /// The number of Nodes that should have one.
     pub desired: usize,
     metrics: SocketAddr,
+}
+
+/// True if the authorizer has denied a request, and not an admission plugin.
+fn lacks_permission(error: &ApiError) -> bool {
+    let text = error.to_string();
+    text.contains("cannot impersonate") || text.contains("cannot create resource")
 }
 
 /// Whether a kube-proxy has synced.
@@ -64,6 +73,56 @@ impl KubeProxy {
                 metrics: Self::metrics_address(&config.unwrap_or_default()),
             }
         }))
+    }
+
+    /// Asks the apiserver, without creating anything, whether it would accept a new pod of this
+    /// DaemonSet from its controller. It does not while an admission webhook is down, for example.
+    ///
+    /// # Errors
+    /// The pod would be rejected, or the apiserver does not answer.
+    pub async fn try_new_pod(access: &ApiAccess, daemon_set: &Value) -> Result<(), ApiError> {
+        let (set, template) = (&daemon_set["metadata"], &daemon_set["spec"]["template"]);
+        let pod = json!({
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {
+                "generateName": "kube-proxy-",
+                "labels": template["metadata"]["labels"],
+                "annotations": template["metadata"]["annotations"],
+                "ownerReferences": [{
+                    "apiVersion": "apps/v1",
+                    "kind": "DaemonSet",
+                    "name": set["name"],
+                    "uid": set["uid"],
+                    "controller": true,
+                }],
+            },
+            "spec": template["spec"],
+        });
+        let request = |impersonate| HttpRequest {
+            method: Method::POST,
+            json: Some(pod.to_string()),
+            impersonate,
+            ..HttpRequest::get("/api/v1/namespaces/kube-system/pods?dryRun=All")
+        };
+        match access.send_checked(request(Some(CONTROLLER))).await {
+            // A policy may treat an administrator differently, so that is only the second choice.
+            Err(error) if error.status() == Some(403) && lacks_permission(&error) => {
+                access.send_checked(request(None)).await.map(drop)
+            }
+            answer => answer.map(drop),
+        }
+    }
+
+    /// Like [`KubeProxy::try_new_pod`], for the DaemonSet as it is now.
+    ///
+    /// # Errors
+    /// As for that function.
+    pub async fn ensure_replaceable(access: &ApiAccess) -> Result<(), ApiError> {
+        match access.object(DAEMON_SET).await? {
+            Some(daemon_set) => Self::try_new_pod(access, &daemon_set).await,
+            None => Ok(()),
+        }
     }
 
     /// Lists the pods that are on one Node now.

@@ -50,6 +50,8 @@ pub struct HttpRequest<'a> {
     pub json: Option<String>,
     /// The media type to ask for.
     pub accept: Option<&'a str>,
+    /// The user that a kube-apiserver is to take the client for.
+    pub impersonate: Option<&'a str>,
 }
 
 impl<'a> HttpRequest<'a> {
@@ -61,6 +63,7 @@ impl<'a> HttpRequest<'a> {
             token: None,
             json: None,
             accept: None,
+            impersonate: None,
         }
     }
 }
@@ -270,6 +273,9 @@ async fn exchange(
     }
     if let Some(accept) = request.accept {
         head = head.header(header::ACCEPT, accept);
+    }
+    if let Some(user) = request.impersonate {
+        head = head.header("impersonate-user", user);
     }
     if request.method == Method::PATCH {
         head = head.header(header::CONTENT_TYPE, "application/merge-patch+json");

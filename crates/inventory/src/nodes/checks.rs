@@ -31,6 +31,8 @@ pub struct NodeChecks {
     pub ways: Vec<Resolved>,
     /// The masters that hold an address of the endpoint which no other master would take over.
     pub only_holders: BTreeMap<NodeName, IpAddr>,
+    /// Why no new pod of kube-proxy can be created. That is only tried if its pods are to restart.
+    pub kube_proxy_rejection: Option<String>,
     /// Hosts that save scheduled snapshots. Those that stay are only asked if one that leaves does.
     pub with_schedule: Vec<NodeName>,
     /// Some of the Nodes that take pods: one more than leave, if there are so many.

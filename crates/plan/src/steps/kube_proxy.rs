@@ -54,7 +54,7 @@ pub(super) async fn restart_kube_proxy(
         if before < Before::Stopped {
             restart.replace(pod).await?;
         } else {
-            access.delete(&pod.path()).await?;
+            restart.delete(pod).await?;
         }
     }
     Ok(())
@@ -153,9 +153,15 @@ impl<'a> Restart<'a> {
             .await
     }
 
+    /// Deletes a pod, unless the apiserver would reject its successor.
+    async fn delete(&self, pod: &Pod) -> Result<(), ApiError> {
+        KubeProxy::ensure_replaceable(self.access).await?;
+        self.access.delete(&pod.path()).await
+    }
+
     /// Deletes a pod, and waits until its successor has synced or its Node stops reporting.
     async fn replace(&self, old: &Pod) -> Result<(), StepError> {
-        self.access.delete(&old.path()).await?;
+        self.delete(old).await?;
         let Some(node) = &old.node else {
             return Ok(());
         };
@@ -188,7 +194,7 @@ impl<'a> Restart<'a> {
         Ok(match (self.sync_of(new).await, &self.server) {
             // Its kubelet still had the previous ConfigMap.
             (ProxySync::Synced(Some(used)), Some(wanted)) if used != *wanted => {
-                self.access.delete(&new.path()).await?;
+                self.delete(new).await?;
                 Err(format!("it uses {used} instead of {wanted}"))
             }
             (ProxySync::Synced(_), _) => Ok(()),

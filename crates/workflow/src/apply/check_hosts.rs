@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use etcdha_clients::apiserver::some_nodes_that_take;
+use etcdha_clients::apiserver::{KubeProxy, some_nodes_that_take};
 use etcdha_host::node::check::evaluate;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::tcp::{self, TcpProbeResult};
@@ -11,6 +11,7 @@ use etcdha_host::{kubeadm, parallel_map};
 use etcdha_inventory::nodes::{ClusterNodes, NodeChecks, NodeFacts};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{KubernetesVersion, NodeName};
+use etcdha_planner::commands::apply::kube_proxy::is_restart_planned;
 use etcdha_planner::commands::apply::still_used::Servers;
 use serde_json::Value;
 
@@ -31,6 +32,7 @@ pub(super) async fn survey(
     let mut checks = NodeChecks::default();
     if servers == Servers::Declared {
         observe_joining(request, facts, &mut checks)?;
+        checks.kube_proxy_rejection = Box::pin(kube_proxy_rejection(request, facts)).await?;
     }
     Box::pin(observe_leaving(request, facts, &mut checks)).await?;
     still_used::observe(spec, facts, servers, &mut checks)?;
@@ -43,6 +45,19 @@ pub(super) async fn survey(
     inventory.nodes = Fact::Known(facts.clone());
     inventory.node_checks = Fact::Known(checks);
     Ok(inventory)
+}
+
+async fn kube_proxy_rejection(
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+) -> Result<Option<String>, ObserveError> {
+    let daemon_set = &facts.kube_proxy.daemon_set;
+    if daemon_set.is_null() || !is_restart_planned(&request.spec, facts) {
+        return Ok(None);
+    }
+    let access = observe::access(request, facts)?;
+    let trial = KubeProxy::try_new_pod(&access, daemon_set).await;
+    Ok(trial.err().map(|error| error.to_string()))
 }
 
 /// The releases of kubeadm and the kubelet with which a host is going to join.

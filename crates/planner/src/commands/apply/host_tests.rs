@@ -128,6 +128,12 @@ fn what_apply_corrects_or_what_is_gone_is_no_obstacle() {
 }
 
 #[test]
+fn kube_proxy_is_not_restarted_if_its_pods_would_be_rejected() {
+    let result = check(|_, checks| checks.kube_proxy_rejection = Some("a webhook".to_owned()));
+    assert_eq!(result, Err(RefusalId::PodRejected));
+}
+
+#[test]
 fn what_only_one_host_does_is_a_warning() {
     let warnings = check(|facts, checks| {
         facts.nodes.remove(1);

@@ -43,6 +43,13 @@ pub fn check(
                    apiserver.controlPlaneEndpoint instead";
         return Err(Refusal::new(RefusalId::VipInUse, what, fix));
     }
+    if let Some(why) = &checks.kube_proxy_rejection {
+        let what =
+            format!("kube-proxy has to restart, and its new pods could not be created\n{why}");
+        let fix = "repair the admission webhook or the policy that rejects them, or exempt the \
+                   namespace kube-system from it";
+        return Err(Refusal::new(RefusalId::PodRejected, what, fix));
+    }
     let mut warnings = check_leaving(inventory, Servers::Declared)?;
     warnings.extend(still_used::single_holder_warning(facts, checks));
     Ok(warnings)

@@ -54,6 +54,12 @@ pub fn before_frontend(spec: &ClusterSpec, facts: &ClusterNodes) -> Plan {
     plan
 }
 
+/// Returns true if a phase of `apply` is going to delete the pods of kube-proxy.
+pub fn is_restart_planned(spec: &ClusterSpec, facts: &ClusterNodes) -> bool {
+    let moves = |step: &Step| matches!(&step.action, Action::SetConfigMapServer(set) if set.name == "kube-proxy");
+    !before_frontend(spec, facts).is_empty() || clients::plan(spec, facts).steps.iter().any(moves)
+}
+
 /// Returns the step that removes the fallback address, once every Node has the front end.
 pub fn fallback_removal(spec: &ClusterSpec, facts: &ClusterNodes) -> Option<Step> {
     let Host::Dns(name) = shared_endpoint(spec)?.host else {
