@@ -50,3 +50,40 @@ fn kube_proxy_stays_while_a_webhook_would_reject_its_successor() {
     assert_has(&said, "policy.example.test");
     assert_eq!(process().unwrap().stdout, before);
 }
+
+/// Makes the host `lb` forward the API's port to one master.
+fn forward_to(masters: &Masters, name: &str) {
+    let address = masters.host(name).address();
+    let script = format!(
+        "systemctl stop balancer.socket balancer.service || true
+         systemd-run --collect --unit balancer --socket-property ListenStream=6443 \
+             /lib/systemd/systemd-socket-proxyd {address}:6443"
+    );
+    shell(masters.host("lb"), &script);
+}
+
+#[test]
+fn the_only_master_behind_a_load_balancer_stays_until_that_leads_to_another() {
+    let hosts = BedConfig::new(PROGRAM).systemd_hosts(&["m1", "m2", "m3", "lb"]);
+    let mut masters = Masters::booted(hosts);
+    forward_to(&masters, "m1");
+    let endpoint = format!("{}:6443", masters.host("lb").address());
+    masters.init(&format!("controlPlaneEndpoint: {endpoint}"));
+    discover(&masters);
+    etcdha(&masters, 0, "apply --yes");
+
+    edit(
+        &masters,
+        "etcdha.yaml",
+        "- name: m1\n",
+        "- name: m1\n    state: absent\n",
+    );
+    let said = etcdha(&masters, 3, "apply --yes --allow-quorum-risk");
+    assert_has(
+        &said,
+        &format!("every connection to {endpoint} has reached m1"),
+    );
+    forward_to(&masters, "m2");
+    let said = etcdha(&masters, 0, "apply --dry-run --allow-quorum-risk");
+    assert!(!said.contains("No connection to"), "{said}");
+}

@@ -1,9 +1,9 @@
 //! What `apply` and `reset` look at once, before their first change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use etcdha_model::{KubernetesVersion, MemberSpec, NodeName};
+use etcdha_model::{Endpoint, KubernetesVersion, MemberSpec, NodeName};
 
 use super::Resolved;
 use crate::Fact;
@@ -31,6 +31,11 @@ pub struct NodeChecks {
     pub ways: Vec<Resolved>,
     /// The masters that hold an address of the endpoint which no other master would take over.
     pub only_holders: BTreeMap<NodeName, IpAddr>,
+    /// What connections through the operator's load balancer have reached. They are only made if a
+    /// master leaves.
+    pub balancers: Vec<Balancer>,
+    /// The settings of DaemonSets that name a master which leaves, each with its advice.
+    pub pinned_daemons: Vec<String>,
     /// Why no new pod of kube-proxy can be created. That is only tried if its pods are to restart.
     pub kube_proxy_rejection: Option<String>,
     /// Hosts that save scheduled snapshots. Those that stay are only asked if one that leaves does.
@@ -39,6 +44,16 @@ pub struct NodeChecks {
     pub open_nodes: Vec<String>,
     /// A host that is to be reset, and a master whose Kubernetes CA is another one than its own.
     pub foreign: Option<(NodeName, NodeName)>,
+}
+
+/// A server of the nodes that is neither a master's own address nor etcdha's front end.
+#[derive(Clone, Debug)]
+pub struct Balancer {
+    pub server: Endpoint,
+    /// The masters whose certificates were presented there.
+    pub reached: BTreeSet<NodeName>,
+    /// True if a master that leaves has its address, which may move to another master afterwards.
+    pub is_on_leaving_master: bool,
 }
 
 /// The host of an external member in a cluster that is to be created.

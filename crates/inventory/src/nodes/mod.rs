@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::CaCopy;
 use crate::control_plane::ConfigMap;
 
-pub use checks::{BareHosts, EtcdHost, NodeChecks};
+pub use checks::{Balancer, BareHosts, EtcdHost, NodeChecks};
 pub use kubelet::KubeletFacts;
 pub use newcomers::{Missing, Model, NewHost, Newcomer, Newcomers, SharedFiles};
 pub use resolved::{NameUse, Resolved};

@@ -15,7 +15,8 @@ use etcdha_planner::commands::apply::kube_proxy::is_restart_planned;
 use etcdha_planner::commands::apply::still_used::Servers;
 use serde_json::Value;
 
-use super::{ApplyRequest, observe, shared_files, still_used};
+use super::{ApplyRequest, balancers, observe, shared_files, still_used};
+use crate::collect::control_plane::daemons_pinned_to;
 use crate::collect::schedules::has_schedule;
 use crate::hosts::identity;
 use crate::node::check::{KUBELET_PORT, SlowProbes, observe_hosts};
@@ -36,6 +37,8 @@ pub(super) async fn survey(
     }
     Box::pin(observe_leaving(request, facts, &mut checks)).await?;
     still_used::observe(spec, facts, servers, &mut checks)?;
+    let timeout = request.access.timeout;
+    checks.balancers = Box::pin(balancers::observe(spec, facts, &checks.ways, timeout)).await?;
     checks.without_kubelet = without_kubelet(request, facts).await;
     let needs_kubectl = !request.inputs.addons.is_empty() || facts.leaving().next().is_some();
     if let Some(source) = spec.member(&facts.source).filter(|_| needs_kubectl) {
@@ -137,6 +140,12 @@ async fn observe_leaving(
         let access = observe::access(request, facts)?;
         let open = some_nodes_that_take(&access, &Value::Null, count + 1).await;
         checks.open_nodes = open.map_err(|error| observe::no_apiserver(&[error.to_string()]))?;
+        let leaving = facts.leaving().map(|absent| &absent.member);
+        for master in leaving.filter(|member| !member.is_worker()) {
+            let pinned = Box::pin(daemons_pinned_to(spec, &access, &master.name)).await;
+            let pinned = pinned.map_err(|error| observe::no_apiserver(&[error.to_string()]))?;
+            checks.pinned_daemons.extend(pinned);
+        }
     }
     Ok(())
 }

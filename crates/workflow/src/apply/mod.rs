@@ -7,6 +7,7 @@
 //! Invariant: nothing that is only missing from the file is removed, except the schedule of `backup:`.
 
 mod absent;
+mod balancers;
 mod check_hosts;
 mod create;
 mod declare;

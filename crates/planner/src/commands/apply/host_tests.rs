@@ -4,7 +4,7 @@ use etcdha_examples::{POD, inventory, name, spec_of, spec_with_endpoint, view};
 use etcdha_inventory::host_check::{Finding, Rule};
 use etcdha_inventory::joining::Account;
 use etcdha_inventory::nodes::{
-    AbsentFacts, AbsentHost, BareHosts, ClusterNodes, EtcdHost, NodeChecks,
+    AbsentFacts, AbsentHost, Balancer, BareHosts, ClusterNodes, EtcdHost, NodeChecks,
 };
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, Severity, Topology};
@@ -131,6 +131,31 @@ fn what_apply_corrects_or_what_is_gone_is_no_obstacle() {
 fn kube_proxy_is_not_restarted_if_its_pods_would_be_rejected() {
     let result = check(|_, checks| checks.kube_proxy_rejection = Some("a webhook".to_owned()));
     assert_eq!(result, Err(RefusalId::PodRejected));
+}
+
+fn balancer(reached: &[u64]) -> Vec<Balancer> {
+    vec![Balancer {
+        server: "10.0.0.2:6443".parse().unwrap(),
+        reached: reached.iter().copied().map(name).collect(),
+        is_on_leaving_master: false,
+    }]
+}
+
+#[test]
+fn a_master_leaves_only_if_the_load_balancer_reaches_another() {
+    let only_m4 = check(|_, checks| checks.balancers = balancer(&[4]));
+    assert_eq!(only_m4, Err(RefusalId::EndpointInUse));
+    let also_m1 = check(|_, checks| checks.balancers = balancer(&[1, 4]));
+    assert_eq!(also_m1, Ok(Vec::new()));
+    let unknown = check(|_, checks| checks.balancers = balancer(&[]));
+    assert!(unknown.unwrap()[0].starts_with("No connection to 10.0.0.2:6443"));
+    let floating = check(|_, checks| {
+        checks.balancers = balancer(&[4]);
+        checks.balancers[0].is_on_leaving_master = true;
+    });
+    assert_eq!(floating.unwrap().len(), 1);
+    let pinned = check(|_, checks| checks.pinned_daemons.push("a setting".to_owned()));
+    assert_eq!(pinned, Err(RefusalId::EndpointInUse));
 }
 
 #[test]

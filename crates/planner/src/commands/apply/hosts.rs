@@ -73,6 +73,7 @@ pub fn check_leaving(inventory: &Inventory, servers: Servers) -> Result<Vec<Stri
     }
     still_used::ensure_unused(spec, facts, checks, servers)?;
     let warnings = [
+        still_used::balancer_warning(spec, checks),
         last_node_warning(facts, checks),
         last_schedule_warning(facts, checks),
     ];

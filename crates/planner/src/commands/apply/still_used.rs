@@ -1,8 +1,8 @@
 //! Refuses to remove a master through which the nodes reach the API.
 
-use etcdha_inventory::nodes::{ClusterNodes, NodeChecks, NodeFacts, Resolved};
+use etcdha_inventory::nodes::{Balancer, ClusterNodes, NodeChecks, NodeFacts, Resolved};
 use etcdha_manifest::kubeadm::kube_proxy::alias_of;
-use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, Refusal, RefusalId, some_of};
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, NodeName, Refusal, RefusalId, some_of};
 
 use super::endpoint::shared_endpoint;
 
@@ -56,7 +56,52 @@ pub(super) fn ensure_unused(
             return Err(Refusal::new(RefusalId::EndpointInUse, what, fix));
         }
     }
-    Ok(())
+    if let Some(setting) = checks.pinned_daemons.first() {
+        let what = format!("a DaemonSet depends on a master that is to leave\n{setting}");
+        let fix = "change that setting first, and wait until its pods have restarted";
+        return Err(Refusal::new(RefusalId::EndpointInUse, what, fix));
+    }
+    ensure_balancers_keep_a_master(spec, checks)
+}
+
+fn reaches_a_staying_master(spec: &ClusterSpec, balancer: &Balancer) -> bool {
+    let mut staying = spec.control_planes();
+    staying.any(|master| balancer.reached.contains(&master.name))
+}
+
+/// Nothing has made the operator's load balancer use the masters that have joined since it was set up.
+fn ensure_balancers_keep_a_master(spec: &ClusterSpec, checks: &NodeChecks) -> Result<(), Refusal> {
+    let is_stranded = |balancer: &&Balancer| {
+        !balancer.reached.is_empty()
+            && !balancer.is_on_leaving_master
+            && !reaches_a_staying_master(spec, balancer)
+    };
+    let Some(Balancer {
+        server, reached, ..
+    }) = checks.balancers.iter().find(is_stranded)
+    else {
+        return Ok(());
+    };
+    let leaving = some_of(reached.iter().map(NodeName::as_str));
+    let what = format!(
+        "every connection to {server} has reached {leaving}, so the nodes would lose the API"
+    );
+    let fix = format!(
+        "first let the masters that stay join, add them to that load balancer, and take {leaving} \
+         out of it"
+    );
+    Err(Refusal::new(RefusalId::EndpointInUse, what, fix))
+}
+
+/// Warns of a load balancer that was not seen to reach a master that stays, but may do so.
+pub(super) fn balancer_warning(spec: &ClusterSpec, checks: &NodeChecks) -> Option<String> {
+    let mut balancers = checks.balancers.iter();
+    let unproven = balancers.find(|it| !reaches_a_staying_master(spec, it))?;
+    Some(format!(
+        "No connection to {} was seen to reach a master that stays. Make sure that it leads to \
+         them, or the nodes will lose the API.",
+        unproven.server
+    ))
 }
 
 /// Warns, before masters join, if the endpoint's address would stay with a single one of them.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, Pages, config_map_path};
 use etcdha_inventory::matching::endpoint_owner;
-use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, some_of};
+use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, some_of};
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
 
@@ -43,7 +43,7 @@ pub(crate) async fn pinned_workloads(
         list(access, "Deployment", "/apis/apps/v1/deployments"),
     )?;
     workloads.extend(deployments);
-    Ok(search(spec, access, &workloads).await)
+    Ok(search(spec, access, &workloads, None).await)
 }
 
 /// Returns those warnings only for the DaemonSets that have pods, since one of them may be the
@@ -52,9 +52,28 @@ pub(super) async fn pinned_daemons(
     spec: &ClusterSpec,
     access: &ApiAccess,
 ) -> Result<Vec<String>, ApiError> {
+    Ok(search(spec, access, &scheduled_daemons(access).await?, None).await)
+}
+
+/// Like [`pinned_daemons`], for the settings that name one master.
+pub(crate) async fn daemons_pinned_to(
+    spec: &ClusterSpec,
+    access: &ApiAccess,
+    master: &NodeName,
+) -> Result<Vec<String>, ApiError> {
+    Ok(search(
+        spec,
+        access,
+        &scheduled_daemons(access).await?,
+        Some(master),
+    )
+    .await)
+}
+
+async fn scheduled_daemons(access: &ApiAccess) -> Result<Vec<Workload>, ApiError> {
     let mut daemons = list(access, "DaemonSet", DAEMON_SETS).await?;
     daemons.retain(|daemon| daemon.is_scheduled && daemon.label != KUBE_PROXY);
-    Ok(search(spec, access, &daemons).await)
+    Ok(daemons)
 }
 
 async fn list(access: &ApiAccess, kind: &str, path: &str) -> Result<Vec<Workload>, ApiError> {
@@ -62,7 +81,12 @@ async fn list(access: &ApiAccess, kind: &str, path: &str) -> Result<Vec<Workload
     pages.collect(|object| Workload::of(kind, object)).await
 }
 
-async fn search(spec: &ClusterSpec, access: &ApiAccess, workloads: &[Workload]) -> Vec<String> {
+async fn search(
+    spec: &ClusterSpec,
+    access: &ApiAccess,
+    workloads: &[Workload],
+    only: Option<&NodeName>,
+) -> Vec<String> {
     // Without an endpoint, there is nothing better that a workload could name.
     let endpoint = spec.control_plane_endpoint();
     let Some(endpoint) = &endpoint.filter(|server| endpoint_owner(spec, server).is_none()) else {
@@ -70,7 +94,9 @@ async fn search(spec: &ClusterSpec, access: &ApiAccess, workloads: &[Workload]) 
     };
     let mut warnings = BTreeSet::new();
     let mut check = |place: &str, name: &str, value: &str, users: &[&Workload]| {
-        if let Some(master) = named_master(spec, name, value) {
+        if let Some(master) = named_master(spec, name, value)
+            && only.is_none_or(|only| *only == master.name)
+        {
             let advice = advice(spec, endpoint, name, users);
             warnings.insert(format!(
                 "{name} of {place} names {}, and fails with it: {advice}",

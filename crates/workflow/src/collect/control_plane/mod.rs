@@ -4,7 +4,7 @@ mod dependents;
 mod probe;
 mod returned;
 
-pub(crate) use self::dependents::pinned_workloads;
+pub(crate) use self::dependents::{daemons_pinned_to, pinned_workloads};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
