@@ -112,7 +112,7 @@ impl JoiningHost {
 }
 
 /// Facts about the host of a member under systemd.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct JoiningService {
     /// The existing environment file at the path of ours.
     pub environment: Option<String>,
@@ -124,6 +124,8 @@ pub struct JoiningService {
     pub is_managed: bool,
     /// The account that runs it.
     pub account: Option<Account>,
+    /// The steps that supply the program and the account. The other fields count on them.
+    pub preparations: Vec<etcdha_plan::Action>,
     /// Another installer's service, which takes the place of ours.
     pub inherited: Option<Inherited>,
 }

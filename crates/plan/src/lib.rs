@@ -40,16 +40,16 @@ pub use step::{
 };
 pub use steps::FirstSegment;
 pub use steps::{
-    Action, AddLearner, CaIssue, CaTarget, ChangeKernel, ChownFiles, CopyCrl, CrlParams, CrlWrite,
-    DataSwap, EmptyDir, FileExpectation, InitialPeer, InstallCa, JoinTarget, LeafIssue, LeafParams,
-    MARK, MakeLeaves, MakeRequests, MoveLeader, OwnerIds, PlaceCertificates, PrepareDataDir,
-    Promote, REMOVED, ReadyPair, RemoveDir, RemoveFile, RemoveMember, RemoveSegments,
-    RemoveSnapshot, RemoveUpload, Repoint, RequestIssue, RequestSign, RestartMember,
-    RestoreDataDir, RestoreMark, RestoredCluster, RestoredMember, RetireMember, SET_ASIDE,
-    SetKernel, SetKubeadmState, SetService, SignParams, StageData, StartPod, StartService, StopPod,
-    StopService, Supervisor, SwapPaths, TargetDir, UpdateKubeadmConfig, UpdateMember,
-    VerifyMembers, VerifyRestored, VerifyWriteThrough, WaitApiserver, WaitCaughtUp, WaitPublished,
-    WaitRestored, WaitStarted, WaitStopped, WaitTried, WriteFile,
+    Action, AddLearner, AddUser, CaIssue, CaTarget, ChangeKernel, ChownFiles, CopyCrl, CrlParams,
+    CrlWrite, DataSwap, EmptyDir, FileExpectation, InitialPeer, InstallCa, JoinTarget, LeafIssue,
+    LeafParams, MARK, MakeLeaves, MakeRequests, MoveLeader, OwnerIds, PlaceCertificates,
+    PrepareDataDir, Promote, REMOVED, ReadyPair, RemoveDir, RemoveFile, RemoveMember,
+    RemoveSegments, RemoveSnapshot, RemoveUpload, Repoint, RequestIssue, RequestSign,
+    RestartMember, RestoreDataDir, RestoreMark, RestoredCluster, RestoredMember, RetireMember,
+    SET_ASIDE, SetKernel, SetKubeadmState, SetService, SignParams, StageData, StartPod,
+    StartService, StopPod, StopService, Supervisor, SwapPaths, TargetDir, UpdateKubeadmConfig,
+    UpdateMember, VerifyMembers, VerifyRestored, VerifyWriteThrough, WaitApiserver, WaitCaughtUp,
+    WaitPublished, WaitRestored, WaitStarted, WaitStopped, WaitTried, WriteFile,
 };
 pub use steps::{AllowKubeletAccess, EditKubeProxy, KubeProxyEdit, MarkMaster, WaitComponent};
 pub use steps::{

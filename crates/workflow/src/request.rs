@@ -8,6 +8,7 @@ use etcdha_planner::{Options, Planning};
 use zeroize::Zeroizing;
 
 use crate::Cluster;
+use crate::hosts::etcd_host::EtcdProgram;
 
 /// One command's request, and the parameters that all commands have. It dereferences to the request.
 #[derive(Clone, Debug)]
@@ -25,6 +26,8 @@ pub struct ChangeRequest<R> {
     pub receipts: PathBuf,
     /// The directory on each host with the manifests that earlier runs have replaced.
     pub backup_dir: PathBuf,
+    /// The etcd for new members whose hosts lack it.
+    pub program: Option<EtcdProgram>,
     pub request: R,
 }
 
@@ -44,6 +47,7 @@ impl<R> ChangeRequest<R> {
             passphrase: self.passphrase.clone(),
             receipts: self.receipts.clone(),
             backup_dir: self.backup_dir.clone(),
+            program: self.program.clone(),
             request,
         }
     }

@@ -139,7 +139,7 @@ impl Report for GrowthReport {
 
 pub(super) fn run(args: &AddArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
-    let mut request = args.common.addition(&spec, &args.existing, args.wait);
+    let mut request = args.common.addition(&spec, &args.existing, args.wait)?;
     request.names = names(args, &spec, session.run.resumed_targets())?;
     request.max_lag = args.max_lag;
     request.allow_two = args.allow_two;

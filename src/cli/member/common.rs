@@ -1,19 +1,21 @@
 //! Flags that the commands which change members share, and the requests made from them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use etcdha_manifest::lint::all_rules;
 use etcdha_planner::request::{AddRequest, ExistingMembers, RemoveRequest};
 use etcdha_workflow::Cluster;
+use etcdha_workflow::hosts::etcd_host::EtcdProgram;
 use etcdha_workflow::request::{ChangeRequest, MemberAddRequest, MemberRemoveRequest};
 
 use super::remove::RemovalFlags;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
 use crate::cli::change::{StateArgs, backups, receipts};
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::secrets;
+use crate::cli::error::CliError;
+use crate::cli::{etcd, secrets};
 
 /// Flags for confirmation, the state directory and the target cluster.
 #[derive(Args, Clone, Debug)]
@@ -37,8 +39,11 @@ impl CommonArgs {
         spec: &Cluster,
         existing: &ExistingArgs,
         wait: Duration,
-    ) -> MemberAddRequest {
-        self.request(spec, wait, existing.request())
+    ) -> Result<MemberAddRequest, CliError> {
+        Ok(ChangeRequest {
+            program: existing.program()?,
+            ..self.request(spec, wait, existing.request())
+        })
     }
 
     /// Gives a request the parameters that all changes have.
@@ -86,6 +91,7 @@ pub(in crate::cli) fn change_request<R>(
         passphrase: secrets::ca_passphrase(),
         receipts: receipts(state),
         backup_dir: backups(state),
+        program: None,
         request,
     }
 }
@@ -109,6 +115,10 @@ fn lint_rule(text: &str) -> Result<String, String> {
 /// every command that adds members has them.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct ExistingArgs {
+    /// Install this etcd on new hosts that lack it, and the etcdctl beside it
+    #[arg(long, value_name = "FILE", help_heading = "Behaviour")]
+    install_etcd: Option<PathBuf>,
+
     /// Replace certificates on a new host that are not valid for it
     #[arg(long, help_heading = "Behaviour")]
     pub(in crate::cli) replace_certificates: bool,
@@ -123,6 +133,12 @@ pub(in crate::cli) struct ExistingArgs {
 }
 
 impl ExistingArgs {
+    /// Opens the program of `--install-etcd`.
+    pub(in crate::cli) fn program(&self) -> Result<Option<EtcdProgram>, CliError> {
+        let opened = self.install_etcd.as_deref().map(EtcdProgram::open);
+        opened.transpose().map_err(etcd::observe_error)
+    }
+
     /// Returns an addition with these options, and without members so far.
     pub(in crate::cli) fn request(&self) -> AddRequest {
         AddRequest {

@@ -59,7 +59,7 @@ pub(super) fn run(args: &ReplaceArgs, session: &Session, output: &Output) -> Out
     let new = etcd_member(&spec, args.with.as_ref().unwrap_or(&args.who))?;
     let old = cluster_source::known_node(&args.who, &spec)?;
     let remove = args.common.removal(&spec, &args.how);
-    let add = args.common.addition(&spec, &args.existing, args.wait);
+    let add = args.common.addition(&spec, &args.existing, args.wait)?;
     let plan = async |access: &_| replace((old, new), remove, add, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }

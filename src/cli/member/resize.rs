@@ -78,7 +78,7 @@ fn odd(text: &str) -> Result<usize, String> {
 
 pub(in crate::cli) fn grow(args: &GrowArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
-    let add = args.common.addition(&spec, &args.existing, args.wait);
+    let add = args.common.addition(&spec, &args.existing, args.wait)?;
     let plan = async |access: &_| resize::grow(args.to, add, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }

@@ -181,7 +181,18 @@ async fn what_nobody_starts_never_touches_the_cluster() {
     assert!(!e2.path("/etc/etcd/etcd.env").exists());
 
     e2.run(&["sed", "-i", "/^etcd:/d", "/etc/passwd"]).unwrap();
-    let refused = cluster.run_expecting(3, &["member", "add", "e2", "e3", "--yes"]);
+    let plan = cluster.run_expecting(0, &["member", "add", "e2", "e3", "--dry-run"]);
+    assert!(plan.stdout.contains("add the user etcd"), "{}", plan.stdout);
+
+    // Whoever manages the service also manages its user.
+    let file = cluster.dir.join("etcdha.yaml");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(
+        &file,
+        text.replace("service: {", "service: {manage: false, "),
+    )
+    .unwrap();
+    let refused = cluster.run_expecting(3, &args);
     assert!(
         refused.stderr.contains("user-unknown"),
         "{}",

@@ -33,6 +33,18 @@ impl Node {
 }
 
 impl Node {
+    /// Chooses the IDs of a new system user and its group, or returns `None` if none are free.
+    ///
+    /// # Errors
+    /// A file can't be read.
+    pub fn free_system_account(&self, name: &str) -> Result<Option<Account>, FileError> {
+        let text = |path: &str| {
+            let bytes = self.read(Path::new(path))?.unwrap_or_default();
+            Ok::<_, FileError>(String::from_utf8_lossy(&bytes).into_owned())
+        };
+        Ok(free_system_account(&text(PASSWD)?, &text(GROUP)?, name))
+    }
+
     /// Looks up a group's ID by name or GID; `None` if the host has no such group.
     ///
     /// # Errors
@@ -41,6 +53,17 @@ impl Node {
         let bytes = self.read(Path::new(GROUP))?.unwrap_or_default();
         Ok(find_group(&String::from_utf8_lossy(&bytes), group))
     }
+}
+
+/// Takes the highest free ID below 1000, as `useradd --system` does. A group of that name is used.
+fn free_system_account(passwd: &str, groups: &str, name: &str) -> Option<Account> {
+    let is_free = |id: &u32| {
+        let id = id.to_string();
+        find_account(passwd, &id).is_none() && find_group(groups, &id).is_none()
+    };
+    let uid = (201..1000).rev().find(is_free)?;
+    let gid = find_group(groups, name).unwrap_or(uid);
+    Some(Account { uid, gid })
 }
 
 /// Finds a group, by name or GID, in a group file (group(5)). Malformed lines are skipped.
@@ -111,5 +134,13 @@ mod tests {
             let _ = find_group(&passwd, &user);
             let _ = find_account(&passwd, &user);
         }
+    }
+
+    #[test]
+    fn a_new_account_gets_an_id_that_no_user_and_no_group_has() {
+        let passwd = "a:x:999:999::/:/bin/false\n";
+        let free = |groups| free_system_account(passwd, groups, "etcd").unwrap();
+        assert_eq!(free("b:x:998:\n"), Account { uid: 997, gid: 997 });
+        assert_eq!(free("etcd:x:998:\n"), Account { uid: 997, gid: 998 });
     }
 }

@@ -5,6 +5,7 @@
 //! the list below.
 
 mod add_learner;
+mod add_user;
 mod allow_kubelet_access;
 mod apply_addon;
 mod backup;
@@ -122,6 +123,7 @@ use std::fmt;
 use std::path::Path;
 
 pub use add_learner::AddLearner;
+pub use add_user::AddUser;
 pub use allow_kubelet_access::AllowKubeletAccess;
 pub use apply_addon::ApplyAddon;
 pub use change_kernel::ChangeKernel;
@@ -413,6 +415,8 @@ actions! {
     WaitRestored(WaitRestored),
     /// Verifies that the restored members hold the snapshot's data.
     ProveRestored(VerifyRestored),
+    /// Creates the user that runs etcd.
+    AddUser(AddUser),
     /// Lets the user that runs etcd read its keys and own its data.
     GiveFiles(ChownFiles),
     /// Asks the operator to start the member's service, if etcdha can't or must not.

@@ -139,6 +139,11 @@ pub(crate) fn release(node: &Node, program: &Path) -> Option<EtcdVersion> {
     if !node.host.can_run() || program.file_name()? != "etcd" {
         return None;
     }
+    release_of(node, program)
+}
+
+/// The release of a program that is known to be meant as etcd, whatever its name.
+pub(crate) fn release_of(node: &Node, program: &Path) -> Option<EtcdVersion> {
     // A script may ignore the flag and start a member.
     files::read_part(node.path(program), 0, 4)
         .ok()

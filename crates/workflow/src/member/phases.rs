@@ -12,6 +12,7 @@ use etcdha_planner::{Request, commands};
 use super::add::{self, AddSummary};
 use super::expected::Expected;
 use super::{remove, repoint};
+use crate::hosts::etcd_host::EtcdProgram;
 use crate::node::check::NodeCheckError;
 use crate::node::clean::{self, Prepared};
 use crate::request::{ApiserverRequest, MemberAddRequest, MemberRemoveRequest};
@@ -140,9 +141,14 @@ impl Predicted for Phase {
                 (&request.spec, plan, Summary::Apply, access.clone(), None)
             }
         };
+        let program = match self {
+            Self::Add(request) => request.program.as_ref(),
+            _ => None,
+        };
         let context = Context {
             access: Some(access.clone()),
             authority,
+            packages: program.map(EtcdProgram::contents).unwrap_or_default(),
             ..spec.context_for(&plan)
         };
         Ok(PlannedPhase {

@@ -140,6 +140,10 @@ impl<'a> Builder<'a> {
             return Ok(());
         };
         let on = target.name.as_str();
+        let preparations = target.service.iter().flat_map(|it| &it.preparations);
+        for action in preparations {
+            self.push(on, action.clone());
+        }
         let directory = &self.request.spec.pki.host_dir;
         if target.ca_file == CaFileState::Missing {
             let path = ca_in(directory, &self.request.spec);

@@ -36,7 +36,7 @@ use crate::certs::names_in_use::own_subject;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::peer_ca;
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
-use crate::hosts::{etcd_service, identity};
+use crate::hosts::{etcd_host, etcd_service, identity};
 use crate::node::cgroups;
 use crate::request::MemberAddRequest;
 use crate::{Cluster, ObserveError};
@@ -132,7 +132,7 @@ async fn hosts(
     let shared = shared.transpose()?.flatten();
     let ports = join_all(new.iter().map(|member| ports(spec, member))).await;
     let targets = parallel_map(new.iter().zip(ports), |(member, ports)| {
-        let service = service(spec, member, model.as_ref())?;
+        let service = service(request, member, model.as_ref())?;
         target(
             request,
             member,
@@ -283,10 +283,11 @@ fn target(
 }
 
 fn service(
-    spec: &Cluster,
+    request: &MemberAddRequest,
     member: &MemberSpec,
     model: Option<&(&MemberSpec, EtcdService)>,
 ) -> Result<Option<JoiningService>, FileError> {
+    let spec = &request.spec;
     if spec.is_static_pod(member) {
         return Ok(None);
     }
@@ -298,12 +299,16 @@ fn service(
         Some(inherited) => inherited.etcd.program().map(PathBuf::from),
         None => Some(service.binary.clone()),
     };
+    let host = etcd_host::observe(&node, service, request.program.as_ref())?;
     Ok(Some(JoiningService {
-        release: program.and_then(|program| etcd_service::release(&node, &program)),
+        release: host
+            .installs
+            .or_else(|| etcd_service::release(&node, &program?)),
         environment: environment.as_deref().map(file_text),
-        binary_exists: stat::is_file(node.path(&service.binary))?,
+        binary_exists: host.has_binary,
         is_managed: service.manage && systemd::is_controllable(&node.host)?,
-        account: node.account(&service.user)?,
+        account: host.account,
+        preparations: host.preparations,
         inherited,
     }))
 }

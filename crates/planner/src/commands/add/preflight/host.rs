@@ -260,7 +260,8 @@ pub fn check_service_host(
     if !has_binary {
         let what = format!("{name} has no {}", service.binary.display());
         let fix = format!(
-            "install etcd {} there, or set etcd.service.binary",
+            "download etcd {} from https://github.com/etcd-io/etcd/releases, unpack it, and add \
+             --install-etcd DIRECTORY/etcd; or install it there yourself, or set etcd.service.binary",
             spec.etcd.version
         );
         return Err(Refusal::new(RefusalId::ProgramMissing, what, fix));

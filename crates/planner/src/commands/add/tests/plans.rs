@@ -250,6 +250,7 @@ fn external() -> (Planning<AddRequest>, Facts) {
             .certificates
             .retain(|(kind, _)| *kind != CertificateKind::ApiserverEtcdClient);
         target.service = Some(JoiningService {
+            preparations: Vec::new(),
             release: None,
             inherited: None,
             environment: None,

@@ -26,6 +26,7 @@ fn under_systemd<'a>(
     request.spec.topology = Topology::External;
     for target in &mut facts.joining.hosts {
         target.service = Some(JoiningService {
+            preparations: Vec::new(),
             release: None,
             inherited: None,
             environment: None,

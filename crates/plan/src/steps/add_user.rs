@@ -1,0 +1,72 @@
+//! Creates the system account that runs etcd.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Operation, tool};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A user without a login, and the group of the same name. The plan chooses their IDs, because its
+/// later steps give them files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddUser {
+    pub name: String,
+    pub uid: u32,
+    pub gid: u32,
+}
+
+impl fmt::Display for AddUser {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "add the user {}", self.name)
+    }
+}
+
+impl Operation for AddUser {
+    fn reversibility(&self) -> Reversibility {
+        // Files may belong to it by now, and another account would inherit them with its ID.
+        Reversibility::Leaves("the user is kept")
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        let name = self.name.as_str();
+        let uid = self.uid.to_string();
+        let gid = self.gid.to_string();
+        if node.group(name)?.is_none() {
+            let command = ["groupadd", "--system", "--gid", &gid, "--", name];
+            tool::run(node, &command, TIMEOUT, None, progress)?;
+        }
+        if node.account(name)?.is_none() {
+            let command = [
+                ["useradd", "--system", "--no-create-home"].as_slice(),
+                &["--home-dir", "/nonexistent", "--shell", "/usr/sbin/nologin"],
+                &["--uid", &uid, "--gid", &gid, "--", name],
+            ];
+            tool::run(node, &command.concat(), TIMEOUT, None, progress)?;
+        }
+        let found = node
+            .account(name)?
+            .map(|account| (account.uid, account.gid));
+        if found == Some((self.uid, self.gid)) {
+            return Ok(Outcome::Plain);
+        }
+        Err(StepError::PreconditionFailed {
+            what: format!("the user {name}"),
+            expected: format!("the IDs {uid}:{gid}"),
+            found: found.map_or("no such user".to_owned(), |(uid, gid)| {
+                format!("{uid}:{gid}")
+            }),
+        })
+    }
+}
