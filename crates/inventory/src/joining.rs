@@ -17,6 +17,7 @@ use crate::{PairState, PeerCa};
 /// What has to be known before members are added.
 #[derive(Clone, Debug)]
 pub struct Joining {
+    pub ca_key: Option<CaKeyCopies>,
     /// Whether the members hold the same data.
     pub consistency: Result<Consistency, ConsistencyError>,
     /// Seconds by which the clock of each member and new host is ahead of ours, where it could be
@@ -108,6 +109,33 @@ impl JoiningHost {
     pub fn data_path<'a>(&'a self, spec: &'a ClusterSpec) -> &'a Path {
         self.inherited()
             .map_or(spec.data_dir(&self.name), |inherited| &inherited.data_dir)
+    }
+}
+
+/// Where the key of an external etcd's CA is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CaKeyCopies {
+    /// The member whose key signs.
+    pub source: NodeName,
+    /// Its path, which is the same on each host.
+    pub path: PathBuf,
+    /// The hosts that were seen to have it.
+    pub holders: Vec<NodeName>,
+    /// True if it lies beside the members' certificates, and not in a place of the operator's.
+    pub may_be_copied: bool,
+}
+
+impl CaKeyCopies {
+    /// Returns the step that gives a host a copy, if it lacks one and may get it.
+    pub fn copy_to(&self, name: &NodeName) -> Option<etcdha_plan::Action> {
+        let is_due = self.may_be_copied && *name != self.source && !self.holders.contains(name);
+        is_due.then(|| {
+            etcdha_plan::Action::CopyFromMaster(etcdha_plan::CopyFromMaster {
+                from: self.source.clone(),
+                paths: vec![self.path.clone()],
+                directories: Vec::new(),
+            })
+        })
     }
 }
 

@@ -57,6 +57,7 @@ pub fn empty_hosts(spec: &ClusterSpec, names: &[NodeName]) -> Joining {
         }
     };
     Joining {
+        ca_key: None,
         consistency: Ok(Consistency {
             revision: Revision(50),
             hash: 1,

@@ -22,7 +22,7 @@ use jiff::Timestamp;
 
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};
 use super::rotation_file::rotation_file;
-use crate::certs::peer_ca;
+use crate::certs::{key_copies, peer_ca};
 use crate::hosts::ca_location::{ca_files, has_left, is_reachable};
 use crate::hosts::files::if_readable;
 use crate::{Cluster, Refusal};
@@ -328,13 +328,15 @@ fn ca_tree(cluster: &Cluster) -> Result<Option<(PathBuf, NodeTree)>, FileError> 
 }
 
 /// Describes what a member's directory should hold. The CA's key belongs there if certificates are
-/// issued in that directory, if there is no other host, or if kubeadm has put it there.
+/// issued in that directory, if there is no other host, or if kubeadm or etcdha has put it there.
 fn tree_of(cluster: &Cluster, member: &MemberSpec, dir: &HostPath) -> Result<NodeTree, FileError> {
     let ca_key = cluster.hosts.resolve(&ca_files(&cluster.pki).key);
     Ok(NodeTree {
         keeps_ca_key: is_single_host(cluster)
             || ca_key.strip_prefix(dir).is_some()
             || ca_key == cluster.node(member).path(ca_paths_of(&cluster.pki).key)
+            || (key_copies::are_on_members(cluster)
+                && *dir == cluster.node(member).path(&cluster.pki.host_dir))
             || is_kubeadm_signer(cluster, member, dir)?,
         inaccessible: unreadable_by_etcd(cluster, member, dir)?,
         ..member_tree(cluster, member, &dir.shown())

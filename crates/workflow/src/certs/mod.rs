@@ -8,6 +8,7 @@ pub mod csr;
 pub mod generate;
 pub mod inventory;
 pub mod issuing;
+pub(crate) mod key_copies;
 pub(crate) mod last_copies;
 pub mod names_in_use;
 pub mod on_host;

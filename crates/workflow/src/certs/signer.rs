@@ -116,7 +116,9 @@ pub(crate) fn signer(
     let has_key = matches!(stat::is_file(spec.hosts.resolve(&named.key)), Ok(true));
     match on_node(spec, &named.key) {
         Some((holder, _)) if !has_key => Err(format!(
-            "{why}\nthe CA's key was on {holder}, and no other node has a copy"
+            "{why}\nthe CA's key was on {holder}, and no other node has a copy; if it is lost, \
+             remove {holder}, point pki.ca at the same paths on another member, and run etcdha certs \
+             rotate-ca"
         )),
         _ => Err(why),
     }

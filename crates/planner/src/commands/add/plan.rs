@@ -59,6 +59,7 @@ pub(crate) fn plan(request: &Planning<AddRequest>, facts: &Facts) -> Result<Plan
     builder.finish();
     let restart_notes = builder.restart_bootstrapping_pods()?;
     let mut notes = builder.notes();
+    notes.extend(builder.ca_key_note());
     notes.extend(restart_notes);
     let headline = headline(request, facts, builder.joining().len());
     Ok(Plan {
@@ -134,6 +135,30 @@ impl<'a> Builder<'a> {
         })
     }
 
+    /// Another installer has decided where its key lies, so only etcdha's own services get a copy.
+    fn ca_key_copy(&self, target: &JoiningHost) -> Option<Action> {
+        let service = target.service.as_ref()?;
+        let copies = self.facts.joining.ca_key.as_ref()?;
+        let is_ours = service.is_managed && service.inherited.is_none();
+        copies.copy_to(&target.name).filter(|_| is_ours)
+    }
+
+    fn ca_key_note(&self) -> Option<String> {
+        let copies = self.facts.joining.ca_key.as_ref()?;
+        let joining = self.joining();
+        let is_copied = joining.iter().any(|it| self.ca_key_copy(it).is_some());
+        let [only] = copies.holders.as_slice() else {
+            return None;
+        };
+        let path = copies.path.display();
+        (!joining.is_empty() && !is_copied).then(|| {
+            format!(
+                "Only {only} has the CA's key, without which no host can join. So that {only} can be \
+                 replaced, copy {path} to the same path on another member."
+            )
+        })
+    }
+
     /// Adds the steps that install certificates, before the cluster knows of the host.
     fn prepare(&mut self, target: &JoiningHost) -> Result<(), Refusal> {
         let Some(spec) = self.spec(target) else {
@@ -186,6 +211,9 @@ impl<'a> Builder<'a> {
         }
         if !leaves.is_empty() {
             self.push(on, Action::MakeLeaves(MakeLeaves { leaves }));
+        }
+        if let Some(copy) = self.ca_key_copy(target) {
+            self.push(on, copy);
         }
         if let Some(file) = &target.peer_ca_file {
             self.push(on, Action::WriteFile(file.clone()));

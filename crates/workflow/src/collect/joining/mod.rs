@@ -15,7 +15,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::http::request::HttpTls;
 use etcdha_host::node::Node;
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{Hosts, http, parallel_map, probe, stat, systemd};
+use etcdha_host::{Hosts, http, parallel_map, probe, systemd};
 use etcdha_inventory::joining::{
     CaFileState, ConsistencyError, Joining, JoiningHost, JoiningService, PortState,
 };
@@ -98,6 +98,7 @@ pub(crate) async fn observe(
     };
     let current: Vec<_> = running.into_iter().filter(is_current).collect();
     let joining = Joining {
+        ca_key: crate::certs::key_copies::observe(spec),
         links: links::observe(spec, &current, &new_members)?,
         consistency: consistency.map_err(ConsistencyError::from),
         clocks,
