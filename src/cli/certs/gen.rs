@@ -6,9 +6,9 @@ use etcdha_pki::Strictness;
 use etcdha_planner::request::Existing;
 use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};
 
-use super::Location;
 use super::expiring::ExpiringArgs;
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
+use super::{Location, client};
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::StateArgs;
 use crate::cli::cluster_args::ClusterArgs;
@@ -26,6 +26,7 @@ use crate::cli::{cluster_source, secrets};
 ///
 /// Example:
 ///   $ etcdha certs gen
+///   $ etcdha certs gen --client billing
 ///   $ etcdha certs gen --member m1=10.0.0.11 --member m2=10.0.0.12 --pki-dir ./pki
 ///
 /// Exit codes: 0 all certificates exist and are valid, 3 refused, 5 a kept certificate is invalid
@@ -35,6 +36,11 @@ pub(super) struct GenArgs {
     /// Nodes to issue for; all by default
     #[arg(value_name = "NODE", value_delimiter = ',')]
     nodes: Vec<NodeName>,
+
+    /// Issue the certificate and key of an application instead, in pki/clients/NAME; may be repeated
+    #[arg(long, value_name = "NAME", value_parser = client::parse_name,
+        conflicts_with_all = ["nodes", "on", "hosts"])]
+    client: Vec<String>,
 
     /// Replace certificates that are invalid or expire within the time of --within; keys are kept as in
     /// `certs renew`
@@ -109,12 +115,13 @@ pub(super) fn run(args: &GenArgs, session: &Session, output: &Output) -> Outcome
         },
         passphrase: secrets::ca_passphrase(),
     };
-    issue(
-        &Issue {
-            request,
-            change: args.change,
-        },
-        session,
-        output,
-    )
+    let job = Issue {
+        request,
+        change: args.change,
+    };
+    if args.client.is_empty() {
+        issue(&job, session, output)
+    } else {
+        client::run(&job, &args.client, session, output)
+    }
 }

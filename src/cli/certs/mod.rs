@@ -2,6 +2,7 @@
 
 mod authority;
 mod check;
+mod client;
 mod csr;
 mod csr_all;
 mod details;

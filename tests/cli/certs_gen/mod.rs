@@ -2,6 +2,7 @@
 
 mod adoption;
 mod algorithms;
+mod clients;
 mod distribution;
 mod foreign;
 mod killed;

@@ -4,6 +4,7 @@ pub(crate) mod apiserver;
 pub(crate) mod chain;
 pub mod check;
 pub mod check_running;
+pub mod client;
 pub mod csr;
 pub mod generate;
 pub mod inventory;
