@@ -42,6 +42,9 @@ use crate::cli::member::change_request;
 /// file is never removed. Members restart in turn for a newer etcd.version, or for other etcd
 /// settings. If the command is interrupted, run it again.
 ///
+/// A cluster file without masters stands for an etcd under systemd, without Kubernetes. It is
+/// created, grown and changed in the same way.
+///
 /// The plan and the progress have one line for each phase. --verbose and -o wide show every step.
 ///
 /// Example:
@@ -101,6 +104,8 @@ struct ApplyReport {
     problems: Vec<String>,
     warnings: Vec<String>,
     postponed: Vec<String>,
+    /// The commands with which to try an etcd without Kubernetes.
+    first_request: Vec<String>,
 }
 
 impl Report for ApplyReport {
@@ -134,6 +139,12 @@ impl Report for ApplyReport {
         page.line(sanitize(&self.summary));
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {}", receipt.display()));
+        }
+        if self.problems.is_empty() && !self.first_request.is_empty() {
+            page.line("To try it:");
+            for command in &self.first_request {
+                page.line(format!("  {}", sanitize(command)));
+            }
         }
     }
 }
@@ -196,6 +207,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             verdict.require_restarts_of(&change.plan);
         }
         let report = ApplyReport {
+            first_request: apply::first_request(&spec),
             receipt,
             warnings,
             postponed: change.plan.postponed,

@@ -128,7 +128,7 @@ fn differences(plan: &Plan) -> Vec<String> {
                 phrases.add("Nodes reach the API at {names}.", &endpoint);
             }
             Action::InstallFiles(_) | Action::ImportImages(_) => {
-                phrases.add("The packages are installed on {names}.", name);
+                phrases.add("Programs are installed on {names}.", name);
             }
             Action::ReloadService(_) => {
                 phrases.add("The proxies on {names} run as the file says.", name);

@@ -60,12 +60,17 @@ pub struct Balancer {
 #[derive(Clone, Debug)]
 pub struct EtcdHost {
     pub member: MemberSpec,
+    /// True if its data directory is not empty.
     pub has_data: bool,
+    /// True if what is there is the data of a member.
+    pub has_member: bool,
     pub unit: Option<Vec<u8>>,
     pub environment: Option<Vec<u8>>,
     pub account: Option<Account>,
     pub has_binary: bool,
     pub has_systemd: bool,
+    /// The steps that supply what it lacks. The other fields count on them.
+    pub preparations: Vec<etcdha_plan::Action>,
 }
 
 /// The hosts on which a cluster is to be created.

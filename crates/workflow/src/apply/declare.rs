@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use etcdha_clients::apiserver::accepts_credentials;
 use etcdha_host::{files, stat};
-use etcdha_manifest::member_lists::{with_accepted_codes, with_ca, with_setting};
-use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec, RefusalId};
+use etcdha_manifest::member_lists::{with_accepted_codes, with_ca, with_scalar, with_setting};
+use etcdha_model::{CaFiles, ClusterSpec, Endpoint, EtcdVersion, MemberSpec, RefusalId};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::{FileExpectation, WriteFile};
 use etcdha_planner::commands::apply::endpoint::default_endpoint;
@@ -29,6 +29,8 @@ pub(super) struct Defaults {
     pub(super) ca: Option<CaFiles>,
     /// The status codes that the front ends' checks have to accept.
     pub(super) accept: Option<Vec<u16>>,
+    /// The release of the program with which a new etcd starts.
+    pub(super) release: Option<EtcdVersion>,
 }
 
 /// The answer of an apiserver that refuses anonymous requests.
@@ -57,11 +59,6 @@ pub(super) fn defaults(
     is_new: bool,
     are_checks_refused: bool,
 ) -> Result<Option<WriteFile>, ObserveError> {
-    // A CA from `certs gen` stays where it is.
-    let needs_ca = is_new && spec.pki.ca.is_none() && !stat::exists(ca_files(&spec.pki).cert)?;
-    let holder = spec.etcd_members().next().filter(|_| needs_ca).cloned();
-    let on_host =
-        |holder: &MemberSpec, file: PathBuf| format!("{}:{}", holder.name, file.display());
     let endpoint = default_endpoint(spec, observe_name(spec)?);
     let has_frontend = endpoint.is_some() || spec.frontend.vip.is_some();
     let accepted = &spec.frontend.accept;
@@ -69,10 +66,26 @@ pub(super) fn defaults(
     let defaults = Defaults {
         endpoint,
         accept: lacks_code.then(|| [accepted.as_slice(), &[UNAUTHORIZED]].concat()),
-        ca: holder
-            .as_ref()
-            .map(|it| ca_on_host(spec, |file| on_host(it, file).into())),
+        ..Defaults::default()
     };
+    declare(spec, path, is_new, defaults)
+}
+
+/// Like [`defaults`], for these ones and for the CA of a cluster that `is_new`.
+pub(super) fn declare(
+    spec: &mut Cluster,
+    path: &Path,
+    is_new: bool,
+    mut defaults: Defaults,
+) -> Result<Option<WriteFile>, ObserveError> {
+    // A CA from `certs gen` stays where it is.
+    let needs_ca = is_new && spec.pki.ca.is_none() && !stat::exists(ca_files(&spec.pki).cert)?;
+    let holder = spec.etcd_members().next().filter(|_| needs_ca).cloned();
+    defaults.ca = holder.as_ref().map(|holder| {
+        ca_on_host(spec, |file| {
+            format!("{}:{}", holder.name, file.display()).into()
+        })
+    });
     let (mut names, mut fixes) = (Vec::new(), Vec::new());
     if let Some((endpoint, vip)) = &defaults.endpoint {
         names.push(format!("the endpoint {endpoint}"));
@@ -91,6 +104,10 @@ pub(super) fn defaults(
     if let Some(codes) = &defaults.accept {
         names.push("frontend.accept".to_owned());
         fixes.push(format!("frontend.accept: {codes:?}"));
+    }
+    if let Some(release) = &defaults.release {
+        names.push(format!("etcd.version {release}"));
+        fixes.push(format!("etcd.version: {release}"));
     }
     if names.is_empty() {
         return Ok(None);
@@ -153,6 +170,9 @@ impl Defaults {
         if let Some(codes) = &self.accept {
             text = with_accepted_codes(&text, codes)?;
         }
+        if let Some(release) = &self.release {
+            text = with_scalar(&text, Some("etcd"), "version", Some(&release.to_string()))?;
+        }
         (ClusterSpec::parse(&text).ok()?.spec == wanted).then_some(text)
     }
 
@@ -166,6 +186,13 @@ impl Defaults {
         }
         if let Some(codes) = &self.accept {
             spec.frontend.accept.clone_from(codes);
+        }
+        if let Some(release) = &self.release {
+            let has_default_image = spec.etcd.image == spec.default_etcd_image();
+            spec.etcd.version = release.clone();
+            if has_default_image {
+                spec.etcd.image = spec.default_etcd_image();
+            }
         }
     }
 }
@@ -188,6 +215,7 @@ mod tests {
                 key: "m1:/ca.key".into(),
             }),
             accept: Some(vec![401]),
+            release: Some(EtcdVersion::new(3, 6, 4)),
         };
         let before = generated.render();
         let after = defaults.edited(&before).unwrap();

@@ -3,6 +3,7 @@
 //!
 //! `observe.rs` and `check_hosts.rs` collect the facts, from which the crate `planner` refuses or lists
 //! the phases. `phase.rs` plans each when its turn comes. `create/` comes before all that.
+//! `etcd_only.rs` takes the place of both for a cluster file without masters.
 //!
 //! Invariant: nothing that is only missing from the file is removed, except the schedule of `backup:`.
 
@@ -14,6 +15,8 @@ mod declare;
 mod dns;
 mod endpoint;
 mod etcd_changes;
+mod etcd_only;
+mod first_request;
 mod http_proxy;
 mod inputs;
 pub mod named_files;
@@ -37,6 +40,7 @@ use std::sync::Arc;
 use create::Creation;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Part;
+use etcdha_inventory::nodes::is_node;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{NodeName, Topology, counted};
 use etcdha_plan::{Context, Events, Plan, Receipt, WriteFile};
@@ -59,6 +63,7 @@ use crate::request::{ApiserverRequest, MemberAddRequest, MemberRemoveRequest};
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
 
+pub use first_request::first_request;
 pub use inputs::read_inputs;
 pub use verify::{Verdict, dependents, verify};
 
@@ -122,6 +127,19 @@ impl ApplyRequest {
         Planning::new(&self.spec, &self.add.options(), request)
     }
 
+    fn is_etcd_only(&self) -> bool {
+        !self.spec.members.iter().any(is_node)
+    }
+
+    fn ordering(&self, is_new: bool) -> OrderRequest {
+        OrderRequest {
+            add: self.add.request.clone(),
+            is_new,
+            was_restarting: was_restarting(&self.add),
+            remove_again: self.remove_again.clone(),
+        }
+    }
+
     fn empty_inventory(&self) -> Inventory {
         Inventory::new(Some(self.spec.spec.clone()), Timestamp::now())
     }
@@ -167,6 +185,7 @@ pub struct Planned {
 
 enum Course {
     Create(Box<Creation>),
+    CreateEtcd(Box<etcd_only::PlannedCreation>),
     Change(Box<MemberChange<phase::Phase>>),
 }
 
@@ -176,6 +195,9 @@ enum Course {
 /// Facts can't be collected, or any phase is refused.
 pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     let skipped = preflight::check_access(&request.spec)?;
+    if request.is_etcd_only() {
+        return Box::pin(etcd_only::plan(request, &skipped)).await;
+    }
     let is_new = create::is_due(&request.spec, &skipped)?;
     let mut spec = request.spec.clone();
     // An interrupted restart may have left the only apiserver down, and a later check waits for it.
@@ -212,6 +234,9 @@ async fn plan_change(
     request: ApplyRequest,
     is_new: bool,
 ) -> Result<MemberChange<phase::Phase>, ObserveError> {
+    if request.is_etcd_only() {
+        return Box::pin(etcd_only::plan_change(request, is_new)).await;
+    }
     let skipped = preflight::check_access(&request.spec)?;
     if request.interrupted.is_some() {
         // This waits for the member and the apiserver whose turn it was.
@@ -229,12 +254,7 @@ async fn plan_change(
     inventory.nodes = Fact::Known(facts);
     let access = request.etcd()?;
     let inventory = request.with_members(inventory, &order::NEEDS, &access)?;
-    let ordering = OrderRequest {
-        add: request.add.request.clone(),
-        is_new,
-        was_restarting: was_restarting(&request.add),
-        remove_again: request.remove_again.clone(),
-    };
+    let ordering = request.ordering(is_new);
     let options = request.rolling().options();
     let phases = order::of_apply(&ordering, &options, &inventory)?;
     let mut postponed = Vec::new();
@@ -288,6 +308,10 @@ impl Planned {
         let (run, change) = match self.course {
             Course::Change(change) => (run, *change),
             Course::Create(creation) => {
+                let (run, request) = Box::pin(creation.apply(run, events)).await?;
+                Box::pin(plan_rest(run, request, events)).await?
+            }
+            Course::CreateEtcd(creation) => {
                 let (run, request) = Box::pin(creation.apply(run, events)).await?;
                 Box::pin(plan_rest(run, request, events)).await?
             }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_plan::{Context, Plan};
 use etcdha_planner::commands::apply::order::{Work, add_etcd_names};
 use etcdha_planner::commands::apply::stage::{HostStage, Stage};
 use etcdha_planner::guards::known::require_nodes;
 
+use super::schedule::{self, ScheduleHosts};
 use super::{ApplyRequest, absent, etcd_changes, newcomers, observe, stage};
 use crate::ObserveError;
 use crate::member::expected::Expected;
@@ -30,8 +32,9 @@ pub(super) async fn plan_all(
     inventory: Inventory,
     access: &ClusterAccess,
 ) -> Result<MemberChange<Phase>, ObserveError> {
+    let nodes = inventory.nodes.known();
     let expected = Expected {
-        nodes_to_join: Some(require_nodes(&inventory)?.1.nodes_to_join()),
+        nodes_to_join: Some(nodes.map(ClusterNodes::nodes_to_join).unwrap_or_default()),
         ..Expected::default()
     };
     let initial = Arc::new(inventory);
@@ -121,6 +124,10 @@ impl Predicted for Phase {
                 let inventory = self.inventory(is_prediction).await?;
                 return Ok(on_nodes(stage.plan(&request.planning(), &inventory)?));
             }
+            Work::Hosts(HostStage::Schedule) if request.is_etcd_only() => {
+                let hosts = ScheduleHosts::of_members(request, is_prediction)?;
+                return Ok(on_nodes(schedule::plan(request, &hosts)?));
+            }
             Work::Hosts(stage) => {
                 let inventory = self.inventory(is_prediction).await?;
                 let (_, facts) = require_nodes(&inventory)?;
@@ -138,7 +145,9 @@ impl Predicted for Phase {
             }
             Work::Add(add) => {
                 let mut add = request.add.with(add.clone());
-                add_etcd_names(&mut add.spec, require_nodes(&self.initial)?.1);
+                if let Some(nodes) = self.initial.nodes.known() {
+                    add_etcd_names(&mut add.spec, nodes);
+                }
                 members::Phase::Add(add)
             }
             Work::Remove { who, absent } => {

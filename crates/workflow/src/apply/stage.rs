@@ -33,7 +33,10 @@ pub(super) async fn plan(
         HostStage::Reset(name) => ("reset a node", of_steps(absent::reset(spec, facts, name)?)),
         HostStage::Schedule => (
             "update the backup schedule",
-            schedule::plan(request, facts, is_prediction)?,
+            schedule::plan(
+                request,
+                &schedule::ScheduleHosts::of_nodes(facts, is_prediction),
+            )?,
         ),
         HostStage::Prepare => ("prepare the new hosts", prepare(spec, facts)?),
         HostStage::Configure => ("give the masters the endpoint", configure(spec, facts)?),

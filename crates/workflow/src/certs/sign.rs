@@ -197,7 +197,8 @@ fn read(path: &Path) -> Result<SigningRequest, SignError> {
 
 pub(crate) fn ca_unusable(why: String) -> Refusal {
     let fix = "name certificate and key of the CA: --pki-ca-cert FILE --pki-ca-key FILE, or pki.ca \
-               in the cluster file; a passphrase goes into ETCDHA_CA_PASSPHRASE";
+               in the cluster file; a passphrase goes into ETCDHA_CA_PASSPHRASE. A new cluster gets \
+               its CA from etcdha apply";
     Refusal::new(RefusalId::CaUnusable, why, fix)
 }
 

@@ -52,6 +52,37 @@ pub fn own_hosts<'h>(spec: &ClusterSpec, hosts: &'h [EtcdHost]) -> Result<&'h [E
     Ok(foreign_host(spec, hosts)?.map_or(hosts, |_| &[]))
 }
 
+/// Returns a host that has the files of a member which has been part of a cluster, or which somebody
+/// else has set up.
+pub(super) fn used_host<'h>(
+    spec: &ClusterSpec,
+    hosts: &'h [EtcdHost],
+) -> Result<Option<&'h EtcdHost>, Refusal> {
+    for host in hosts {
+        let has_files = host.unit.is_some() || host.environment.is_some();
+        let [_, new, _] = files(spec, &host.member)?;
+        let is_new = host
+            .environment
+            .as_ref()
+            .is_none_or(|found| found == new.as_bytes());
+        if has_files && !(is_new && is_ours(spec, host)?) {
+            return Ok(Some(host));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns true if a run has started these members, and has not got to its last steps.
+pub(super) fn is_unfinished(spec: &ClusterSpec, hosts: &[EtcdHost]) -> Result<bool, Refusal> {
+    for host in own_hosts(spec, hosts)? {
+        let [_, new, existing] = files(spec, &host.member)?;
+        if new != existing && host.environment.as_deref() == Some(new.as_bytes()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 pub(super) fn check(spec: &ClusterSpec, hosts: &[EtcdHost]) -> Result<(), Refusal> {
     let service = &spec.etcd.service;
     if let Some(host) = foreign_host(spec, hosts)? {
@@ -124,6 +155,7 @@ pub fn plan(spec: &ClusterSpec, hosts: &[EtcdHost], part: Part) -> Result<Vec<St
         let mut actions = Vec::new();
         match part {
             Part::Files => {
+                actions.extend(host.preparations.iter().cloned());
                 actions.extend((!host.has_data).then(|| {
                     let path = spec.data_dir(&host.member.name).to_owned();
                     let member = target(spec, &host.member);
@@ -212,6 +244,8 @@ mod tests {
         let bare = |member: &MemberSpec| EtcdHost {
             member: member.clone(),
             has_data: false,
+            has_member: false,
+            preparations: Vec::new(),
             unit: None,
             environment: None,
             account: None,

@@ -214,6 +214,8 @@ fn no_cluster_is_created_beside_the_remains_of_another() {
         let mut spec = spec_of(3);
         let mut hosts = BareHosts::default();
         hosts.external.push(EtcdHost {
+            has_member: false,
+            preparations: Vec::new(),
             member: spec.members[0].clone(),
             has_data: false,
             unit: None,

@@ -138,7 +138,10 @@ fn ensure_fit(facts: &ClusterNodes, checks: &NodeChecks) -> Result<(), Refusal> 
             .any(|node| node.member.name == found.location),
         _ => false,
     };
-    let errors: Vec<_> = checks.violations.iter().filter(is_final).collect();
+    refuse_unfit(&Vec::from_iter(checks.violations.iter().filter(is_final)))
+}
+
+pub(super) fn refuse_unfit(errors: &[&Finding]) -> Result<(), Refusal> {
     let Some(first) = errors.first() else {
         return Ok(());
     };

@@ -10,6 +10,7 @@ pub mod create;
 pub mod dns;
 pub mod endpoint;
 pub mod etcd_changes;
+pub mod etcd_only;
 pub mod external_etcd;
 #[cfg(test)]
 mod host_tests;

@@ -81,7 +81,7 @@ pub fn of_apply(
         Work::Nodes(Stage::Clients),
         Work::Nodes(Stage::Join),
     ]);
-    let (dead, healthy) = departures(spec, facts, view);
+    let (dead, healthy) = departures(spec, &facts.absent, view);
     let has_due_restart = is_restart_due(view, &inventory.member_configs(), request.was_restarting);
     let (growth, restart) = growth(spec, facts, view, &request.add, has_due_restart);
     phases.extend(dead.into_iter().chain(growth));
@@ -95,6 +95,40 @@ pub fn of_apply(
     phases.extend(restart);
     phases.push(Work::Nodes(Stage::RestoreApiservers));
     phases.extend(healthy);
+    phases.extend(last_phases(request, options, inventory)?);
+    Ok(phases)
+}
+
+/// Returns the phases of `apply` for an etcd without Kubernetes. `hosts` are those that can be
+/// reached, each with whether it was set up.
+///
+/// # Errors
+/// etcd does not accept the user, or a member's settings can't be compared with the file.
+pub fn of_etcd_only(
+    request: &OrderRequest,
+    options: &Options,
+    inventory: &Inventory,
+    hosts: &[(MemberSpec, bool)],
+    absent: &[AbsentFacts],
+) -> Result<Vec<Work>, Refusal> {
+    let (spec, view) = require_cluster(inventory)?;
+    ensure_user_is_accepted(view)?;
+    let (mut phases, healthy) = departures(spec, absent, view);
+    let (reinstalled, add) = joining(spec, hosts, view, &request.add);
+    phases.extend(reinstalled);
+    phases.extend((!add.names.is_empty()).then_some(Work::Add(add)));
+    phases.extend(healthy);
+    phases.extend(last_phases(request, options, inventory)?);
+    Ok(phases)
+}
+
+/// Returns the phases that follow all changes of members.
+fn last_phases(
+    request: &OrderRequest,
+    options: &Options,
+    inventory: &Inventory,
+) -> Result<Vec<Work>, Refusal> {
+    let mut phases = Vec::new();
     if !request.add.existing.no_restart {
         let changes = etcd_changes::due(inventory, options)?;
         // The plan that creates a cluster has announced neither an upgrade nor its snapshot.
@@ -114,20 +148,20 @@ pub fn of_reset(inventory: &Inventory) -> Result<Vec<Work>, Refusal> {
     let (spec, facts) = require_nodes(inventory)?;
     let (_, view) = require_cluster(inventory)?;
     ensure_user_is_accepted(view)?;
-    let (dead, healthy) = departures(spec, facts, view);
+    let (dead, healthy) = departures(spec, &facts.absent, view);
     Ok([vec![Work::Nodes(Stage::DeleteNodes)], dead, healthy].concat())
 }
 
 /// Returns the removals of absent members that are dead, and the phases for all other absent nodes.
 fn departures(
     spec: &ClusterSpec,
-    facts: &ClusterNodes,
+    absent_nodes: &[AbsentFacts],
     view: &ClusterView,
 ) -> (Vec<Work>, Vec<Work>) {
     let mut dead = Vec::new();
     let mut phases = Vec::new();
     // They leave one at a time, because a master that is cordoned counts as about to fail.
-    for absent in &facts.absent {
+    for absent in absent_nodes {
         let name = &absent.member.name;
         let listed = absent::member_of(spec, absent, view);
         let has_etcd = absent.host == AbsentHost::Joined { has_etcd: true };
@@ -168,23 +202,7 @@ fn growth(
     options: &AddRequest,
     has_due_restart: bool,
 ) -> (Vec<Work>, Option<Work>) {
-    let mut phases = Vec::new();
-    let mut add = options.clone();
-    for (member, is_set_up) in &facts.etcd_hosts {
-        match view
-            .voters()
-            .find(|voter| is_listed_as(spec, member, voter))
-        {
-            Some(voter) if voter.is_healthy() || *is_set_up => continue,
-            // Its host was reinstalled.
-            Some(_) => phases.push(Work::Remove {
-                who: member.name.to_string(),
-                absent: None,
-            }),
-            None => {}
-        }
-        add.names.push(member.name.clone());
-    }
+    let (mut phases, mut add) = joining(spec, &facts.etcd_hosts, view, options);
     let grows = !add.names.is_empty();
     let masters = facts.masters().count();
     let last = match spec.topology {
@@ -202,6 +220,34 @@ fn growth(
     add.existing.restart_follows = matches!(last, Some(Work::Add(_)));
     phases.extend(grows.then_some(Work::Add(add)));
     (phases, last)
+}
+
+/// Returns the removals of members whose hosts were reinstalled, and the addition of all that are
+/// missing then.
+fn joining(
+    spec: &ClusterSpec,
+    hosts: &[(MemberSpec, bool)],
+    view: &ClusterView,
+    options: &AddRequest,
+) -> (Vec<Work>, AddRequest) {
+    let mut phases = Vec::new();
+    let mut add = options.clone();
+    for (member, is_set_up) in hosts {
+        match view
+            .voters()
+            .find(|voter| is_listed_as(spec, member, voter))
+        {
+            Some(voter) if voter.is_healthy() || *is_set_up => continue,
+            // Its host was reinstalled.
+            Some(_) => phases.push(Work::Remove {
+                who: member.name.to_string(),
+                absent: None,
+            }),
+            None => {}
+        }
+        add.names.push(member.name.clone());
+    }
+    (phases, add)
 }
 
 /// Adding members that vote already only performs the restarts that are due.

@@ -5,38 +5,133 @@ use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_inventory::issuance::CaState;
 use etcdha_inventory::nodes::{ClusterNodes, EtcdHost};
-use etcdha_model::{MemberSpec, NodeName, Topology};
+use etcdha_model::{EtcdVersion, MemberSpec, NodeName, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
-use etcdha_plan::Plan;
+use etcdha_plan::{Context, Plan};
 use etcdha_planner::commands::apply::create::has_cluster;
-use etcdha_planner::commands::apply::external_etcd::own_hosts;
+use etcdha_planner::commands::apply::external_etcd::{self, own_hosts};
 use etcdha_planner::commands::apply::order::add_etcd_names;
+use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::request::Existing;
 use jiff::Timestamp;
 
 use super::observe::Bare;
-use crate::apply::{ApplyRequest, declare};
+use crate::apply::{ApplyRequest, declare, stage};
 use crate::certs::generate::{self, CertsDestination, CertsRequest, GenError};
+use crate::certs::key_copies;
 use crate::certs::on_host::ExpiryThreshold;
+use crate::hosts::etcd_host::{self, EtcdProgram};
+use crate::hosts::etcd_service;
 use crate::{Cluster, ObserveError};
 
 /// Reads the hosts of an external etcd.
 pub(in crate::apply) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
-    let service = &spec.etcd.service;
     let is_external = spec.topology == Topology::External;
-    let hosts = parallel_map(spec.etcd_members().filter(|_| is_external), |member| {
+    observe_some(spec, spec.etcd_members().filter(|_| is_external))
+}
+
+pub(in crate::apply) fn observe_some<'m>(
+    spec: &Cluster,
+    members: impl Iterator<Item = &'m MemberSpec>,
+) -> Result<Vec<EtcdHost>, ObserveError> {
+    let service = &spec.etcd.service;
+    let hosts = parallel_map(members, |member| {
         let node = spec.node(member);
+        let data = node.data_dir(spec.data_dir(&member.name))?;
         Ok(EtcdHost {
             member: member.clone(),
-            has_data: node.data_dir(spec.data_dir(&member.name))? != DataDirState::Empty,
+            has_data: data != DataDirState::Empty,
+            has_member: matches!(data, DataDirState::Member { .. }),
             unit: node.read(&service.unit)?,
             environment: node.read(&service.environment_file)?,
             account: node.account(&service.user)?,
             has_binary: stat::is_file(node.path(&service.binary))?,
             has_systemd: systemd::is_controllable(&node.host)?,
+            preparations: Vec::new(),
         })
     });
     hosts.into_iter().collect()
+}
+
+/// Adds the steps that give the hosts of a new etcd its program, its user and the CA's key. Returns
+/// the release that each will run, as far as that is known.
+pub(in crate::apply) fn add_preparations(
+    request: &ApplyRequest,
+    hosts: &mut [EtcdHost],
+) -> Result<Vec<(NodeName, EtcdVersion)>, ObserveError> {
+    let spec = &request.spec;
+    let service = &spec.etcd.service;
+    let ca_key = key_copies::observe(spec);
+    let mut releases = Vec::new();
+    for host in hosts {
+        let node = spec.node(&host.member);
+        let prepared = etcd_host::observe(&node, service, request.add.program.as_ref())?;
+        let release = prepared
+            .installs
+            .or_else(|| etcd_service::release(&node, &service.binary));
+        releases.extend(release.map(|release| (node.name.clone(), release)));
+        host.account = prepared.account;
+        host.has_binary = prepared.has_binary;
+        host.preparations = prepared.preparations;
+        host.preparations
+            .extend(ca_key.as_ref().and_then(|key| key.copy_to(&node.name)));
+    }
+    Ok(releases)
+}
+
+/// A phase of a creation that concerns only etcd.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::apply) enum EtcdPhase {
+    Declare,
+    Certificates,
+    External(external_etcd::Part),
+}
+
+impl EtcdPhase {
+    /// An external etcd has three phases, so that no rollback takes its files away once it has data.
+    pub(in crate::apply) const ALL: [Self; 5] = [
+        Self::Declare,
+        Self::Certificates,
+        Self::External(external_etcd::Part::Files),
+        Self::External(external_etcd::Part::Start),
+        Self::External(external_etcd::Part::Verify),
+    ];
+
+    /// A prediction is made before the earlier phases have run, and is never applied.
+    pub(in crate::apply) fn plan(
+        self,
+        request: &ApplyRequest,
+        masters: Option<&ClusterNodes>,
+        external: &[EtcdHost],
+        is_prediction: bool,
+    ) -> Result<(Plan, Context), ObserveError> {
+        let mut authority = None;
+        let mut access = None;
+        let (headline, mut plan) = match self {
+            Self::Declare => ("complete the cluster file", stage::declare(request)),
+            Self::Certificates => {
+                let plan;
+                (plan, authority) = certificates(request, masters, external)?;
+                ("issue etcd's certificates", plan)
+            }
+            Self::External(part) => {
+                if part == external_etcd::Part::Verify && !is_prediction {
+                    access = Some(request.etcd()?);
+                }
+                let steps = external_etcd::plan(&request.spec, external, part)?;
+                ("start etcd", of_steps(steps))
+            }
+        };
+        plan.headline = headline.to_owned();
+        let program = request.add.program.as_ref();
+        let context = Context {
+            authority,
+            access,
+            packages: program.map(EtcdProgram::contents).unwrap_or_default(),
+            ..request.context_for(&plan)
+        };
+        Ok((plan, context))
+    }
 }
 
 /// Observes what `certs gen` needs to give these nodes the certificates that they lack.

@@ -6,13 +6,14 @@
 pub(super) mod etcd;
 pub(super) mod observe;
 
+use etcd::EtcdPhase;
 use etcdha_inventory::nodes::Missing;
 use etcdha_plan::{
     Action, Context, Events, InitFiles, InitPart, KubeadmInit, Plan, Step, Transient,
 };
 use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::commands::apply::still_used::Servers;
-use etcdha_planner::commands::apply::{addons, create, external_etcd, hosts, join};
+use etcdha_planner::commands::apply::{addons, create, hosts, join};
 use observe::Bare;
 
 use super::{ApplyRequest, check_hosts, http_proxy, stage};
@@ -39,26 +40,17 @@ enum Phase {
     Packages,
     Preflight,
     Prepare,
-    Declare,
-    EtcdCertificates,
-    Etcd(external_etcd::Part),
+    Etcd(EtcdPhase),
     Ca,
     Init,
 }
 
-/// External etcd has three phases, so that no rollback takes its files away once it has data.
-const PHASES: [Phase; 10] = [
-    Phase::Packages,
-    Phase::Preflight,
-    Phase::Prepare,
-    Phase::Declare,
-    Phase::EtcdCertificates,
-    Phase::Etcd(external_etcd::Part::Files),
-    Phase::Etcd(external_etcd::Part::Start),
-    Phase::Etcd(external_etcd::Part::Verify),
-    Phase::Ca,
-    Phase::Init,
-];
+fn all_phases() -> impl Iterator<Item = Phase> {
+    [Phase::Packages, Phase::Preflight, Phase::Prepare]
+        .into_iter()
+        .chain(EtcdPhase::ALL.map(Phase::Etcd))
+        .chain([Phase::Ca, Phase::Init])
+}
 
 impl Creation {
     pub(super) async fn plan(request: ApplyRequest) -> Result<Self, ObserveError> {
@@ -74,7 +66,7 @@ impl Creation {
             proxy::check(&request.spec, &bare.facts.names())?;
         }
         let mut phases = Vec::new();
-        for phase in PHASES {
+        for phase in all_phases() {
             let (plan, _) = Box::pin(phase.plan(&request, &bare, true)).await?;
             phases.push((phase, plan));
         }
@@ -157,7 +149,6 @@ impl Phase {
         is_prediction: bool,
     ) -> Result<(Plan, Context), ObserveError> {
         let (spec, facts) = (&request.spec, &bare.facts);
-        let (mut authority, mut access) = (None, None);
         let (headline, mut plan) = match self {
             Self::Packages => ("install the packages", stage::packages(request, facts)?),
             Self::Preflight => {
@@ -170,20 +161,8 @@ impl Phase {
                 plan.steps.extend(http_proxy::plan(spec, facts)?);
                 ("prepare the hosts", plan)
             }
-            Self::Declare => ("complete the cluster file", stage::declare(request)),
-            Self::EtcdCertificates => {
-                let plan;
-                (plan, authority) = etcd::certificates(request, Some(facts), &bare.external)?;
-                ("issue etcd's certificates", plan)
-            }
-            Self::Etcd(part) => {
-                if part == external_etcd::Part::Verify && !is_prediction {
-                    access = Some(request.etcd()?);
-                }
-                (
-                    "start etcd",
-                    of_steps(external_etcd::plan(spec, &bare.external, part)?),
-                )
+            Self::Etcd(phase) => {
+                return phase.plan(request, Some(facts), &bare.external, is_prediction);
             }
             Self::Ca => {
                 etcd::ensure_unused(request, bare, is_prediction).await?;
@@ -198,11 +177,7 @@ impl Phase {
             }
         };
         plan.headline = headline.to_owned();
-        let context = Context {
-            authority,
-            access,
-            ..request.context_for(&plan)
-        };
+        let context = request.context_for(&plan);
         Ok((plan, context))
     }
 }

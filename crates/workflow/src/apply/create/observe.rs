@@ -70,11 +70,8 @@ pub(in crate::apply) fn is_due(
 pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     let spec = &request.spec;
     let first = spec.control_planes().next().ok_or_else(|| {
-        let (what, fix) = (
-            "the cluster file has no master",
-            "for an etcd without Kubernetes: etcdha member add; for a control plane, give a member the \
-             role control-plane",
-        );
+        let what = "the cluster file has no master";
+        let fix = "give a member the role control-plane";
         Refusal::new(RefusalId::NoControlPlaneMembers, what, fix)
     })?;
     let node = spec.node(first);
@@ -176,6 +173,7 @@ fn observe_hosts(
         external: etcd::observe(spec)?,
         ..BareHosts::default()
     };
+    etcd::add_preparations(request, &mut hosts.external)?;
     let stacked = spec
         .control_planes()
         .filter(|_| spec.topology == Topology::Stacked);

@@ -1,0 +1,184 @@
+//! Decides whether `apply` creates an etcd without Kubernetes, or changes one that exists.
+//!
+//! Invariant: a cluster is created only if every host was seen, and none has had a member before.
+
+use etcdha_inventory::host_check::{Finding, Rule};
+use etcdha_inventory::nodes::EtcdHost;
+use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, RefusalId, Severity};
+
+use super::{external_etcd, hosts};
+
+/// Returns true if the cluster has yet to be created, or if its creation was interrupted. `hosts` are
+/// those that could be read.
+///
+/// # Errors
+/// No host has a member's data, but one may have had it.
+pub fn is_creation_due(
+    spec: &ClusterSpec,
+    hosts: &[EtcdHost],
+    unreachable: &[MemberSpec],
+) -> Result<bool, Refusal> {
+    if hosts.iter().any(|host| host.has_member) {
+        return Ok(unreachable.is_empty() && external_etcd::is_unfinished(spec, hosts)?);
+    }
+    if let Some(member) = unreachable.first() {
+        let what = format!(
+            "{} can't be reached by ssh, and may have a cluster",
+            member.name
+        );
+        let fix = "etcdha node check says why";
+        return Err(Refusal::new(RefusalId::HostRootMissing, what, fix));
+    }
+    let used = external_etcd::used_host(spec, hosts)?;
+    // A member that is stopped during its first start leaves files, but no log.
+    let is_started = |host: &&EtcdHost| used.is_none() && host.environment.is_some();
+    if let Some(host) = hosts.iter().find(|host| host.has_data && !is_started(host)) {
+        let name = &host.member.name;
+        let what = format!("{name} has files in {}", spec.data_dir(name).display());
+        let fix = format!(
+            "for an etcd that runs there, write the cluster file with etcdha discover; to start a \
+             new one, stop any etcd on {name}, and move those files away"
+        );
+        return Err(Refusal::new(RefusalId::ClusterExists, what, fix));
+    }
+    let Some(host) = used else {
+        return Ok(true);
+    };
+    let what = format!(
+        "no host has a member's data, but etcd has been set up on {}",
+        host.member.name
+    );
+    let service = &spec.etcd.service;
+    let fix = format!(
+        "to get the data back: etcdha restore; to start an empty cluster, stop etcd and remove {} and \
+         {} on each host",
+        service.unit.display(),
+        service.environment_file.display()
+    );
+    Err(Refusal::new(RefusalId::ClusterExists, what, fix))
+}
+
+/// Returns the release with which the members will start, if their programs tell it.
+///
+/// # Errors
+/// The hosts have different releases.
+pub fn common_release(found: &[(NodeName, EtcdVersion)]) -> Result<Option<EtcdVersion>, Refusal> {
+    let Some((first, release)) = found.first() else {
+        return Ok(None);
+    };
+    let Some((other, other_release)) = found.iter().find(|(_, it)| it != release) else {
+        return Ok(Some(release.clone()));
+    };
+    let what = format!("{first} would run etcd {release}, and {other} would run {other_release}");
+    let fix = "give all hosts the same release; --install-etcd FILE supplies those that have none";
+    Err(Refusal::new(RefusalId::VersionMismatch, what, fix))
+}
+
+/// Refuses hosts on which new members could not find each other.
+///
+/// # Errors
+/// A port is taken or closed, or the clocks differ.
+pub fn ensure_fit(violations: &[Finding]) -> Result<(), Refusal> {
+    let is_final = |found: &&Finding| {
+        found.severity == Severity::Error
+            && matches!(
+                found.rule,
+                Rule::PortTaken | Rule::PortClosed | Rule::ClockDiffers
+            )
+    };
+    hosts::refuse_unfit(&Vec::from_iter(violations.iter().filter(is_final)))
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_plan::Action;
+
+    use super::*;
+    use crate::commands::apply::external_etcd::Part;
+
+    const FILE: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: etcd\n\
+        topology: external\netcd: {version: 3.5.30}\nmembers:\n\
+        - {name: e1, address: 10.0.0.1}\n- {name: e2, address: 10.0.0.2}\n\
+        - {name: e3, address: 10.0.0.3}\n";
+
+    fn empty_hosts(spec: &ClusterSpec) -> Vec<EtcdHost> {
+        let empty = |member: &MemberSpec| EtcdHost {
+            member: member.clone(),
+            has_data: false,
+            has_member: false,
+            unit: None,
+            environment: None,
+            account: None,
+            has_binary: true,
+            has_systemd: true,
+            preparations: Vec::new(),
+        };
+        spec.etcd_members().map(empty).collect()
+    }
+
+    /// Returns the hosts before the first step of a creation, and after each one.
+    fn states(spec: &ClusterSpec) -> Vec<Vec<EtcdHost>> {
+        let mut hosts = empty_hosts(spec);
+        let mut states = vec![hosts.clone()];
+        for part in [Part::Files, Part::Start, Part::Verify] {
+            for step in external_etcd::plan(spec, &hosts.clone(), part).unwrap() {
+                let mut each = hosts.iter_mut();
+                let Some(host) = each.find(|it| it.member.name.as_str() == step.on.name()) else {
+                    continue;
+                };
+                match step.action {
+                    Action::WriteFile(file) if file.path == spec.etcd.service.unit => {
+                        host.unit = Some(file.contents.into_bytes());
+                    }
+                    Action::WriteFile(file) => host.environment = Some(file.contents.into_bytes()),
+                    Action::SetService(_) => (host.has_data, host.has_member) = (true, true),
+                    _ => {}
+                }
+                states.push(hosts.clone());
+            }
+        }
+        states
+    }
+
+    #[test]
+    fn a_creation_is_continued_after_any_step_and_never_repeated() {
+        let spec = ClusterSpec::parse(FILE).unwrap().spec;
+        let mut states = states(&spec);
+        let mut finished = states.pop().unwrap();
+        assert!(states.len() > 10);
+        for hosts in &states {
+            assert!(is_creation_due(&spec, hosts, &[]).unwrap(), "{hosts:?}");
+        }
+        assert!(!is_creation_due(&spec, &finished, &[]).unwrap());
+
+        // A host that was reinstalled joins the others.
+        finished[0] = empty_hosts(&spec).remove(0);
+        assert!(!is_creation_due(&spec, &finished, &[]).unwrap());
+        // Members that have all lost their data need a restore.
+        for host in &mut finished {
+            (host.has_data, host.has_member) = (false, false);
+        }
+        let refusal = is_creation_due(&spec, &finished, &[]).unwrap_err();
+        assert!(refusal.fix.contains("etcdha restore"), "{refusal:?}");
+    }
+
+    #[test]
+    fn nothing_is_created_beside_foreign_files_or_a_host_that_is_out_of_reach() {
+        let spec = ClusterSpec::parse(FILE).unwrap().spec;
+        let mut hosts = empty_hosts(&spec);
+        let refusal = is_creation_due(&spec, &hosts[1..], &spec.members[..1]).unwrap_err();
+        assert_eq!(refusal.id, RefusalId::HostRootMissing);
+        hosts[2].has_data = true;
+        let refusal = is_creation_due(&spec, &hosts, &[]).unwrap_err();
+        assert_eq!(refusal.id, RefusalId::ClusterExists);
+    }
+
+    #[test]
+    fn new_members_start_with_one_release() {
+        let on = |name: &str, patch| (name.parse().unwrap(), EtcdVersion::new(3, 5, patch));
+        let same = common_release(&[on("e1", 30), on("e2", 30)]).unwrap();
+        assert_eq!(same, Some(EtcdVersion::new(3, 5, 30)));
+        let refusal = common_release(&[on("e1", 30), on("e2", 16)]).unwrap_err();
+        assert_eq!(refusal.id, RefusalId::VersionMismatch);
+    }
+}
