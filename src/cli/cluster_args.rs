@@ -22,7 +22,7 @@ pub(super) const HEADING: &str = "Cluster (in place of a cluster file, or over i
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = HEADING)]
 pub struct ClusterArgs {
-    /// A node and its addresses, comma-separated; may be repeated
+    /// A node and its addresses, comma-separated; NAME=USER@ADDRESS also sets ssh:; may be repeated
     #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ' ')]
     pub member: Vec<MemberFlag>,
 
@@ -159,12 +159,14 @@ fn port() -> impl TypedValueParser<Value = u16> {
     clap::value_parser!(u16).range(1..)
 }
 
-/// `NAME=ADDRESS[,ADDRESS…]`.
+/// `NAME=[USER@]ADDRESS[,ADDRESS…]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberFlag {
     pub(super) name: NodeName,
     pub(super) address: IpAddr,
     pub(super) extra_addresses: Vec<IpAddr>,
+    /// The ssh destination, if a user was named.
+    ssh: Option<String>,
 }
 
 impl FromStr for MemberFlag {
@@ -175,15 +177,31 @@ impl FromStr for MemberFlag {
             .split_once('=')
             .ok_or("expected NAME=ADDRESS, such as m1=10.0.0.11")?;
         let name = name.parse().map_err(|error| format!("{error}"))?;
+        let (user, addresses) = match addresses.rsplit_once('@') {
+            Some((user, addresses)) => (Some(user), addresses),
+            None => (None, addresses),
+        };
         let mut parsed = Vec::new();
         for address in addresses.split(',') {
             let ip = address.parse::<IpAddr>();
             parsed
                 .push(ip.map_err(|_| format!("{address:?} is not a valid IPv4 or IPv6 address"))?);
         }
+        let address = parsed.remove(0);
+        let ssh = user.map(|user| format!("{user}@{address}"));
+        if ssh
+            .as_deref()
+            .is_some_and(|it| !etcdha_model::is_ssh_destination(it))
+        {
+            return Err(format!(
+                "{:?} is not the name of a user",
+                user.unwrap_or_default()
+            ));
+        }
         Ok(Self {
             name,
-            address: parsed.remove(0),
+            address,
+            ssh,
             extra_addresses: parsed,
         })
     }
@@ -350,7 +368,7 @@ impl MemberFlag {
         &self.name
     }
 
-    fn apply_to(&self, spec: &mut ClusterSpec) {
+    pub(super) fn apply_to(&self, spec: &mut ClusterSpec) {
         let known = spec
             .members
             .iter()
@@ -363,6 +381,9 @@ impl MemberFlag {
         let member = &mut spec.members[index];
         member.address = self.address;
         member.extra_addresses.clone_from(&self.extra_addresses);
+        if self.ssh.is_some() {
+            member.ssh.clone_from(&self.ssh);
+        }
     }
 }
 
@@ -383,7 +404,17 @@ mod tests {
             flag.extra_addresses,
             ["fd00::11".parse::<IpAddr>().unwrap()]
         );
-        for bad in ["m1", "M1=10.0.0.1", "m1=", "m1=host", "m1=10.0.0.1,"] {
+        let with_user: MemberFlag = "m1=root@10.0.0.11".parse().unwrap();
+        assert_eq!(with_user.ssh.as_deref(), Some("root@10.0.0.11"));
+        for bad in [
+            "m1",
+            "M1=10.0.0.1",
+            "m1=",
+            "m1=host",
+            "m1=10.0.0.1,",
+            "m1=@10.0.0.1",
+            "m1=-o@10.0.0.1",
+        ] {
             assert!(bad.parse::<MemberFlag>().is_err(), "{bad}");
         }
     }

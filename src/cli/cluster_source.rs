@@ -279,7 +279,7 @@ pub(super) fn no_file() -> CliError {
     CliError::usage("there is no cluster file")
         .detail(format!("looked for {}", DEFAULT_PATHS.join(" and ")))
         .fix("write one for a running cluster: etcdha discover USER@HOST")
-        .fix("or for bare hosts: etcdha init --member m1=10.0.0.11")
+        .fix("or for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST")
 }
 
 /// Fails unless all of these nodes are in the cluster file.

@@ -67,7 +67,7 @@ pub(super) struct ReadArgs {
     cluster: ClusterArgs,
 }
 
-fn destination(text: &str) -> Result<String, String> {
+pub(super) fn destination(text: &str) -> Result<String, String> {
     if is_ssh_destination(text) {
         Ok(text.to_owned())
     } else {

@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
-use etcdha_model::{CheckedSpec, ClusterSpec, EtcdSpec, RefusalId, Role, ServiceSpec, counted};
+use etcdha_model::{
+    CheckedSpec, ClusterSpec, EtcdSpec, MemberSpec, RefusalId, Role, ServiceSpec, counted,
+};
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
     Contradiction, HostReading, InitError, Overrides, read_host, write_cluster_file,
@@ -14,6 +16,7 @@ use serde::Serialize;
 
 use super::cluster_args::ClusterArgs;
 use super::cluster_source::{connect_host as reach, spec_error};
+use super::discover::destination;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::json::v1;
@@ -22,16 +25,27 @@ use super::session::Session;
 
 /// Write a cluster file for hosts that have no cluster yet
 ///
+/// It logs in to the hosts, and reads their names, their addresses and the etcd that they have. The
+/// file describes an etcd with TLS under systemd, or with --topology stacked the masters of a
+/// Kubernetes cluster. `etcdha apply` then creates that cluster. With --member in place of hosts,
+/// nothing is read, and the members are masters.
+///
 /// The file explains its keys in comments. An existing file is not replaced. For a cluster that
 /// runs already, use `etcdha discover`.
 ///
 /// Example:
-///   $ etcdha init --name prod --etcd-version 3.5.24 --member m1=10.0.0.11 --member m2=10.0.0.12
+///   $ etcdha init root@10.0.0.11 root@10.0.0.12 root@10.0.0.13
+///   $ etcdha init root@10.0.0.11 root@10.0.0.12 root@10.0.0.13 --topology stacked
+///   $ etcdha init --name prod --member m1=root@10.0.0.11 --member m2=root@10.0.0.12
 ///
 /// Exit codes: 0 written, 2 too little is known, 3 refused because the file exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InitArgs {
+    /// The hosts, each as ssh takes it: HOST, USER@HOST or USER@HOST:PORT
+    #[arg(value_name = "HOST", conflicts_with = "from_host", value_parser = destination)]
+    hosts: Vec<String>,
+
     /// Read this host's manifests and certificates, or those of another by ssh
     #[arg(long, value_name = "HOST", num_args = 0..=1, hide = true)]
     from_host: Option<Option<String>>,
@@ -112,9 +126,14 @@ impl Report for InitReport {
             page.hint(format!("Next: {next}"));
             return;
         }
-        let is_for_apply =
-            spec.kubernetes.version.is_some() && spec.members.iter().all(|it| it.ssh.is_some());
+        let has_logins = spec.members.iter().all(|it| it.ssh.is_some());
+        let is_for_apply = spec.kubernetes.version.is_some() && has_logins;
+        let is_new = self.host.is_none();
         let next = match spec.all_but_workers().count() {
+            _ if is_new && has_logins => "etcdha apply",
+            2.. if is_new && !spec.members.iter().any(MemberSpec::is_elsewhere) => {
+                "set ssh: for each host under members:, then etcdha apply"
+            }
             _ if spec.etcd.service != ServiceSpec::default() => "etcdha status",
             1 => "add the other control plane nodes under members:, then etcdha lint",
             _ if is_for_apply => "etcdha apply",
@@ -227,10 +246,10 @@ impl InitArgs {
 
 pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcome {
     let is_read = !matches!(args.source(), Source::Flags);
-    if !is_read && args.cluster.member.is_empty() {
+    if !is_read && args.cluster.member.is_empty() && args.hosts.is_empty() {
         return Err(CliError::usage("no host is named")
             .fix("for a running cluster: etcdha discover USER@HOST")
-            .fix("for bare hosts: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.24"));
+            .fix("for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST"));
     }
     let file = session
         .config
@@ -243,7 +262,13 @@ pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcom
     };
     let spec = match &host {
         Some(host) => cluster.apply_to(host.spec.clone()),
-        None => cluster.to_spec(),
+        None if args.hosts.is_empty() => cluster.to_spec(),
+        None => cluster.apply_to(super::init_hosts::read(
+            &args.hosts,
+            &cluster,
+            session,
+            output,
+        )?),
     };
     let options = WriteOptions {
         is_short: false,

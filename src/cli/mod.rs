@@ -27,6 +27,7 @@ mod frontend;
 mod help;
 mod history;
 mod init;
+mod init_hosts;
 mod invocation;
 mod kubeconfig;
 mod lint;

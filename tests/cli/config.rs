@@ -156,7 +156,7 @@ fn a_missing_file_is_reported_with_a_fix() {
     error: there is no cluster file
       looked for etcdha.yaml and /etc/etcdha/etcdha.yaml
     fix: write one for a running cluster: etcdha discover USER@HOST
-    fix: or for bare hosts: etcdha init --member m1=10.0.0.11
+    fix: or for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST
     ");
     insta::assert_snapshot!(sandbox.run("config check -c other.yaml").all(), @r"
     exit 2
@@ -172,7 +172,7 @@ fn a_missing_file_is_reported_with_a_fix() {
     error: there is no cluster file
       looked for etcdha.yaml and /etc/etcdha/etcdha.yaml
     fix: write one for a running cluster: etcdha discover USER@HOST
-    fix: or for bare hosts: etcdha init --member m1=10.0.0.11
+    fix: or for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST
     ");
 }
 

@@ -158,7 +158,7 @@ fn flags_alone_make_a_file() {
     exit 0
     --- stdout
     Wrote etcdha.yaml: cluster "prod", 3 members, etcd 3.5.16, stacked.
-    Next: etcdha lint
+    Next: set ssh: for each host under members:, then etcdha apply
     --- stderr
     "#);
     let shown = sandbox.run("config show -o json").stdout;
@@ -171,7 +171,7 @@ fn flags_alone_make_a_file() {
     --- stderr
     error: no host is named
     fix: for a running cluster: etcdha discover USER@HOST
-    fix: for bare hosts: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.24
+    fix: for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST
     ");
     insta::assert_snapshot!(sandbox.run("init --member m1=10.0.0.256").all(), @r#"
     exit 2

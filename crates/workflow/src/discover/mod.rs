@@ -5,6 +5,7 @@
 
 mod certificates;
 mod control_plane;
+pub mod empty_host;
 mod error;
 mod etcd_pod;
 mod host;
