@@ -6,6 +6,8 @@
 use std::net::IpAddr;
 use std::ops::Range;
 
+use etcdha_model::MemberSpec;
+
 use super::EtcdSettings;
 use super::patch::content_end;
 use super::yaml::{NodeId, NodeKind, Style, Tree, parse, quote_like};
@@ -54,6 +56,49 @@ pub fn with_addresses(text: &str, name: &str, address: IpAddr, extra: &[IpAddr])
     new += tree.text().get(span.end..end)?;
     new += &new_line(&tree, indent_of(&tree, key(&tree, entry, "address")?));
     replaced(&tree, span.start..end, &(new + &list))
+}
+
+/// Returns the cluster file with one more entry at the end of `members:`. Only the member's name,
+/// addresses and ssh destination are written.
+pub fn with_new_member(text: &str, member: &MemberSpec) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let list = unshared(&tree, tree.root(), "members")?;
+    let last = *tree.items(list).last()?;
+    let is_flow = tree.is_flow(list) || tree.is_flow(last);
+    let entry = |key: &str, value: &str| format!("{}: {value}", word(&tree, key));
+    let mut entries = vec![
+        entry("name", &word(&tree, member.name.as_str())),
+        entry("address", &word(&tree, &member.address.to_string())),
+    ];
+    if !member.extra_addresses.is_empty() {
+        let extra = Vec::from_iter(member.extra_addresses.iter().map(ToString::to_string));
+        entries.push(entry("extraAddresses", &flow(&tree, &extra)));
+    }
+    entries.extend(
+        member
+            .ssh
+            .as_ref()
+            .map(|ssh| entry("ssh", &word(&tree, ssh))),
+    );
+    let end = content_end(&tree, last);
+    let in_braces = format!("{{{}}}", entries.join(", "));
+    if tree.is_flow(list) {
+        return replaced(&tree, end..end, &format!(", {in_braces}"));
+    }
+    let before_last = tree.text().get(..tree.node(last).span.start)?;
+    let dash = before_last.rfind('-')?;
+    let indent = dash - before_last.get(..dash)?.rfind('\n').map_or(0, |it| it + 1);
+    let item = if is_flow {
+        in_braces
+    } else {
+        entries.join(&new_line(&tree, indent + 2))
+    };
+    let end = line_end(&tree, end);
+    replaced(
+        &tree,
+        end..end,
+        &format!("{}- {item}", new_line(&tree, indent)),
+    )
 }
 
 /// Returns the cluster file with `name` set in a top-level section, which may be missing or empty.
@@ -431,7 +476,44 @@ fn replaced(tree: &Tree, range: Range<usize>, new: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use etcdha_model::{ClusterSpec, Topology};
+
     use super::*;
+
+    #[test]
+    fn a_member_is_added_to_a_list_of_any_style() {
+        let head = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\n";
+        let tail = "etcd: {version: 3.5.16}\n";
+        let new = MemberSpec {
+            ssh: Some("root@fd00::2".to_owned()),
+            ..MemberSpec::new(
+                "m2".parse().unwrap(),
+                "10.0.0.2".parse().unwrap(),
+                Topology::Stacked,
+            )
+        };
+        for members in [
+            "members:\n  - name: m1\n    address: 10.0.0.1 # old\n  # - name: m9\n",
+            "members:\r\n- name: m1\r\n  address: 10.0.0.1\r\n",
+            "members:\n- {name: m1, address: 10.0.0.1}\n",
+            "members: [{name: m1, address: 10.0.0.1}]\n",
+        ] {
+            for text in [
+                format!("{head}{members}{tail}"),
+                format!("{head}{tail}{}", members.trim()),
+            ] {
+                let edited = with_new_member(&text, &new).unwrap();
+                let mut expected = ClusterSpec::parse(&text).unwrap().spec;
+                expected.members.push(new.clone());
+                assert_eq!(
+                    ClusterSpec::parse(&edited).unwrap().spec,
+                    expected,
+                    "{edited}"
+                );
+                assert_eq!(edited.matches('#').count(), text.matches('#').count());
+            }
+        }
+    }
 
     #[test]
     fn the_flags_that_stay_keep_their_form_and_their_comments() {

@@ -1,5 +1,7 @@
 //! `etcdha member add`.
 
+use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
@@ -8,11 +10,13 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Topology, counted};
 use etcdha_plan::Outcome as StepOutcome;
 use etcdha_workflow::member::add::AddSummary;
 use etcdha_workflow::member::phases::{MemberChange, PhaseResult};
+use etcdha_workflow::ssh::derive_destination;
 use serde::Serialize;
 
 use super::common::{CommonArgs, ExistingArgs};
 use super::phases;
 use crate::cli::apiserver::parse_wait;
+use crate::cli::cluster_args::{ClusterArgs, MemberFlag};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -37,14 +41,16 @@ pub(in crate::cli) const MAX_LAG: u64 = 1000;
 /// Example:
 ///   $ etcdha member add m2 m3 --dry-run
 ///   $ etcdha member add m2 m3
+///   $ etcdha member add m4=10.0.0.14
 ///
 /// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct AddArgs {
-    /// Members of the cluster file to add, in this order; all that are missing by default
+    /// Members to add, in this order; all that the cluster file has by default. NAME=ADDRESS or
+    /// NAME=USER@ADDRESS also adds the host to that file
     #[arg(value_name = "NODE", value_delimiter = ',')]
-    pub(super) names: Vec<NodeName>,
+    nodes: Vec<NewMember>,
 
     /// Promote a learner only if it is at most this many raft entries behind
     #[arg(
@@ -68,6 +74,35 @@ pub(super) struct AddArgs {
     pub(super) existing: ExistingArgs,
     #[command(flatten)]
     pub(super) common: CommonArgs,
+}
+
+/// A member as the command line names it.
+#[derive(Clone, Debug)]
+enum NewMember {
+    Declared(NodeName),
+    WithAddress(MemberFlag),
+}
+
+impl FromStr for NewMember {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.contains('=') {
+            return text.parse().map(Self::WithAddress);
+        }
+        text.parse()
+            .map(Self::Declared)
+            .map_err(|error| format!("{error}"))
+    }
+}
+
+impl NewMember {
+    fn name(&self) -> &NodeName {
+        match self {
+            Self::Declared(name) => name,
+            Self::WithAddress(flag) => flag.name(),
+        }
+    }
 }
 
 /// The result of adding members.
@@ -138,13 +173,64 @@ impl Report for GrowthReport {
 }
 
 pub(super) fn run(args: &AddArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster_source::load(session, &args.common.cluster)?;
+    let (spec, undeclared) = load(args, session)?;
+    let spec = cluster_source::connect(spec, session);
     let mut request = args.common.addition(&spec, &args.existing, args.wait)?;
     request.names = names(args, &spec, session.run.resumed_targets())?;
     request.max_lag = args.max_lag;
     request.allow_two = args.allow_two;
-    let plan = async |access: &_| MemberChange::add(request, access).await;
+    let plan = async |access: &_| MemberChange::add(request, undeclared, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
+}
+
+/// The cluster file's path, and the members that it lacks.
+type Undeclared = Option<(PathBuf, Vec<MemberSpec>)>;
+
+/// Loads the cluster, together with the hosts that were named with their addresses.
+fn load(args: &AddArgs, session: &Session) -> Result<(ClusterSpec, Undeclared), CliError> {
+    let mut spec = cluster_source::load_offline(session, &args.common.cluster)?;
+    let mut added = Vec::new();
+    for node in &args.nodes {
+        let NewMember::WithAddress(flag) = node else {
+            continue;
+        };
+        match spec.member(flag.name()) {
+            None => added.push(add_host(&mut spec, flag)),
+            Some(known) if known.address == flag.address => {}
+            Some(known) => {
+                let name = &known.name;
+                let what = format!(
+                    "{name} has the address {} in the cluster file",
+                    known.address
+                );
+                return Err(CliError::usage(what).fix(format!(
+                    "choose another name, or correct the entry of {name}"
+                )));
+            }
+        }
+    }
+    if added.is_empty() {
+        return Ok((spec, None));
+    }
+    let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    let spec = cluster_source::with_flags(spec, &ClusterArgs::default())?;
+    Ok((spec, Some((std::path::absolute(file.path)?, added))))
+}
+
+/// Adds a host, which is reached in the same way as the others unless the flag names a user.
+fn add_host(spec: &mut ClusterSpec, flag: &MemberFlag) -> MemberSpec {
+    flag.apply_to(spec);
+    let last = spec.members.len() - 1;
+    let model = spec.members[..last]
+        .iter()
+        .find(|it| it.ssh.is_some())
+        .cloned();
+    let new = &mut spec.members[last];
+    if new.ssh.is_none() {
+        // ssh may not know the new name, but it can always be given the address.
+        new.ssh = model.and_then(|model| derive_destination(&model, new, false));
+    }
+    new.clone()
 }
 
 /// Returns the requested members; by default all in the cluster file that are not leaving.
@@ -154,15 +240,15 @@ fn names(
     spec: &ClusterSpec,
     resumed: Option<&[String]>,
 ) -> Result<Vec<NodeName>, CliError> {
-    if args.names.is_empty() {
+    if args.nodes.is_empty() {
         let is_wanted = |name: &NodeName| resumed.is_none_or(|it| it.contains(&name.to_string()));
         let staying = spec.staying_members().map(|member| member.name.clone());
         return Ok(staying.filter(is_wanted).collect());
     }
-    for name in &args.names {
-        etcd_member(spec, name)?;
-    }
-    Ok(args.names.clone())
+    let named = args.nodes.iter();
+    named
+        .map(|node| Ok(etcd_member(spec, node.name())?.name.clone()))
+        .collect()
 }
 
 /// Looks up an etcd member of the cluster file by name.

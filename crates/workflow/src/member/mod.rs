@@ -1,6 +1,7 @@
 //! Changes of the members. The crate `planner` plans them from the inventories that are collected here.
 
 pub mod add;
+mod declare;
 pub(crate) mod expected;
 pub mod phases;
 mod remove;

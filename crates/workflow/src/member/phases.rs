@@ -2,8 +2,10 @@
 //!
 //! Each is planned on the state that those before it are predicted to leave.
 
+use std::path::PathBuf;
+
 use etcdha_clients::etcd::{ClusterAccess, ClusterView};
-use etcdha_model::counted;
+use etcdha_model::{MemberSpec, counted};
 use etcdha_plan::{Action, Context, Events, Plan, Step};
 use etcdha_planner::commands::add::two_voters_note;
 use etcdha_planner::commands::remove::RemoveSummary;
@@ -11,7 +13,7 @@ use etcdha_planner::{Request, commands};
 
 use super::add::{self, AddSummary};
 use super::expected::Expected;
-use super::{remove, repoint};
+use super::{declare, remove, repoint};
 use crate::hosts::etcd_host::EtcdProgram;
 use crate::node::check::NodeCheckError;
 use crate::node::clean::{self, Prepared};
@@ -23,6 +25,8 @@ use crate::{Cluster, ObserveError};
 /// A part of a command.
 #[derive(Clone, Debug)]
 pub enum Phase {
+    /// Writes new members into the cluster file at this path.
+    Declare(Box<Cluster>, PathBuf, Vec<MemberSpec>),
     /// Adds members.
     Add(MemberAddRequest),
     /// Removes a member, or cleans the host of one that has left.
@@ -46,7 +50,7 @@ pub enum Summary {
     Clean(RemoveSummary),
     /// Of [`Phase::Unprepare`]: why hosts could not be observed. They don't block the others.
     Unprepare(Vec<NodeCheckError>),
-    /// Of the phases that only `apply` has. They have no report of their own.
+    /// Of the phases that have no report of their own, such as those that only `apply` has.
     Apply,
 }
 
@@ -98,6 +102,10 @@ impl Predicted for Phase {
         expected: &mut Expected,
     ) -> Result<PlannedPhase<Summary>, ObserveError> {
         let (spec, plan, summary, access, authority) = match self {
+            Self::Declare(spec, path, members) => {
+                let plan = declare::plan(path, members)?;
+                (&**spec, plan, Summary::Apply, access.clone(), None)
+            }
             Self::Add(request) => {
                 let found = Box::pin(add::observe(request, access, expected)).await?;
                 let mut planning = request.planning();
@@ -174,16 +182,20 @@ impl MemberChange {
         Self::plan_from(Expected::default(), command, phases, targets, access).await
     }
 
-    /// Plans `member add`.
+    /// Plans `member add`. `undeclared` is the cluster file, with the members that it has yet to get.
     ///
     /// # Errors
     /// As [`MemberChange::plan`].
     pub async fn add(
         request: MemberAddRequest,
+        undeclared: Option<(PathBuf, Vec<MemberSpec>)>,
         access: &ClusterAccess,
     ) -> Result<Self, ObserveError> {
         let targets = request.names.iter().map(ToString::to_string).collect();
-        Self::plan("member add", vec![Phase::Add(request)], targets, access).await
+        let spec = Box::new(request.spec.clone());
+        let declare = undeclared.map(|(path, members)| Phase::Declare(spec, path, members));
+        let phases = declare.into_iter().chain([Phase::Add(request)]).collect();
+        Self::plan("member add", phases, targets, access).await
     }
 
     /// The change for a cluster that already has the size that `command` asks for.

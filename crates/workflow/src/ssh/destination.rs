@@ -49,7 +49,7 @@ pub fn complete_destinations(spec: &mut ClusterSpec) {
 }
 
 /// With `by_name`, the member's name is used if `known` is reached by its own.
-pub(crate) fn derive_destination(
+pub fn derive_destination(
     known: &MemberSpec,
     member: &MemberSpec,
     by_name: bool,

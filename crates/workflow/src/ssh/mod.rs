@@ -18,8 +18,9 @@ use std::sync::{Arc, Mutex};
 
 pub(crate) use agent::SERVES;
 pub use clean::clean;
+pub use destination::derive_destination;
 pub use destination::{complete_destinations, named_target};
-pub(crate) use destination::{derive_destination, servers_of, target_of};
+pub(crate) use destination::{servers_of, target_of};
 pub use error::SshError;
 use etcdha_host::remote::{Link, LoginError, Reconnect, RemoteHost, Target};
 use etcdha_host::{Connector, Host, locked, machine};
