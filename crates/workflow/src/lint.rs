@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use etcdha_host::files::{self, FileError};
 use etcdha_model::decode_text;
 
+use crate::manifest::lint::SettingsKind;
+
 /// A file names its kind near its start, and the rules have their own limits for its size.
 const HEAD_BYTES: usize = 256 * 1024;
 
@@ -16,6 +18,8 @@ pub struct FilesByKind {
     pub cluster_files: Vec<PathBuf>,
     /// Manifests, and directories of them.
     pub manifests: Vec<PathBuf>,
+    /// Units and other files that set etcd's flags.
+    pub settings: Vec<(PathBuf, SettingsKind)>,
     pub load_balancers: Vec<PathBuf>,
 }
 
@@ -25,6 +29,9 @@ enum Kind {
     Manifest,
     /// It is a manifest, and also says how the apiserver treats a load balancer's connections.
     ApiserverManifest,
+    Settings(SettingsKind),
+    /// It is a configuration of kubeadm, and also one of kube-proxy.
+    KubeadmWithProxy,
     /// The rules for load balancers also report a file that is of no known kind.
     Other,
 }
@@ -46,6 +53,11 @@ pub fn sort_by_kind(paths: &[PathBuf]) -> Result<FilesByKind, FileError> {
         match kind {
             Kind::ClusterFile => sorted.cluster_files.push(path.clone()),
             Kind::Manifest | Kind::ApiserverManifest => sorted.manifests.push(path.clone()),
+            Kind::Settings(kind) => sorted.settings.push((path.clone(), kind)),
+            Kind::KubeadmWithProxy => {
+                sorted.settings.push((path.clone(), SettingsKind::Kubeadm));
+                sorted.load_balancers.push(path.clone());
+            }
             Kind::Other => sorted.load_balancers.push(path.clone()),
         }
     }
@@ -62,8 +74,25 @@ fn kind_of(text: &str) -> Kind {
     let mut bare = String::from_iter(lines.flat_map(|line| [line, "\n"]));
     bare.retain(|character| !matches!(character, '"' | '\'' | ' ' | '\t'));
     let has_any = |parts: &[&str]| parts.iter().any(|part| bare.contains(part));
+    let starts_any = |starts: &[&str]| {
+        let mut lines = bare.lines();
+        lines.any(|line| starts.iter().any(|start| line.starts_with(start)))
+    };
+    let is_kubeadm = has_any(&["apiVersion:kubeadm.k8s.io/"]);
     if has_any(&["KubeProxyConfiguration"]) {
-        Kind::Other
+        if is_kubeadm {
+            Kind::KubeadmWithProxy
+        } else {
+            Kind::Other
+        }
+    } else if is_kubeadm {
+        Kind::Settings(SettingsKind::Kubeadm)
+    } else if starts_any(&["[Service]"]) && has_any(&["etcd"]) {
+        Kind::Settings(SettingsKind::Unit)
+    } else if starts_any(&["ETCD_"]) {
+        Kind::Settings(SettingsKind::Variables)
+    } else if starts_any(&["data-dir:", "listen-client-urls:", "initial-cluster:"]) {
+        Kind::Settings(SettingsKind::ConfigFile)
     } else if has_any(&["kind:Pod", "containers:"]) {
         if has_any(&["--etcd-servers"]) {
             Kind::ApiserverManifest
@@ -101,6 +130,22 @@ mod tests {
             (
                 "kind: Pod\n- --etcd-servers=https://a:2379",
                 Kind::ApiserverManifest,
+            ),
+            (
+                "[Service]\nExecStart=/usr/bin/etcd",
+                Kind::Settings(SettingsKind::Unit),
+            ),
+            (
+                "# a comment\nETCD_NAME=\"a\"",
+                Kind::Settings(SettingsKind::Variables),
+            ),
+            (
+                "name: a\ndata-dir: /var/lib/etcd",
+                Kind::Settings(SettingsKind::ConfigFile),
+            ),
+            (
+                "apiVersion: kubeadm.k8s.io/v1beta4\nkind: [",
+                Kind::Settings(SettingsKind::Kubeadm),
             ),
             ("# kind: Pod, with members:\nglobal\n", Kind::Other),
             (

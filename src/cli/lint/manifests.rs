@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdha_manifest::lint::{Finding, LintReport, Missing, Severity, Unchecked};
 use etcdha_model::{EtcdVersion, counted};
-use etcdha_workflow::manifest::lint::{HostFiles, LintError, LintRequest, lint_manifests};
+use etcdha_workflow::manifest::lint::{
+    HostFiles, LintError, LintRequest, SettingsKind, lint_manifests,
+};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -193,12 +195,16 @@ fn unchecked_hint(report: &LintReport, missing: Missing) -> Option<String> {
 }
 
 pub(in crate::cli) fn run(args: &LintArgs, output: &Output) -> Outcome {
-    let report = check(&args.files, &args.options)?;
+    let report = check(&args.files, Vec::new(), &args.options)?;
     output.emit(&report)?;
     Ok(super::exit_code(report.has_failed(args.options.strict)))
 }
 
-pub(super) fn check(files: &[PathBuf], options: &Options) -> Result<LintDocument, CliError> {
+pub(super) fn check(
+    files: &[PathBuf],
+    settings: Vec<(PathBuf, SettingsKind)>,
+    options: &Options,
+) -> Result<LintDocument, CliError> {
     let host_files = match (&options.root, options.no_host_files) {
         (_, true) => HostFiles::Ignore,
         (Some(root), _) => HostFiles::Root(root.clone()),
@@ -206,6 +212,7 @@ pub(super) fn check(files: &[PathBuf], options: &Options) -> Result<LintDocument
     };
     let request = LintRequest {
         paths: files.to_vec(),
+        settings,
         host_files,
         now: Timestamp::now(),
     };
@@ -223,6 +230,7 @@ fn lint_error(error: LintError) -> CliError {
         LintError::NoManifests { .. } => {
             CliError::usage(error.to_string()).fix("name the manifests to lint")
         }
+        LintError::Settings { .. } => CliError::usage(error.to_string()),
         LintError::File(_) => CliError::from(error),
     }
 }

@@ -120,8 +120,8 @@ pub(super) fn run(args: &LintArgs, session: &Session, output: &Output) -> Outcom
     for path in &files.cluster_files {
         linted.cluster_files.push(cluster_file::check(Some(path))?);
     }
-    if !files.manifests.is_empty() {
-        linted.manifests = Some(manifests::check(&files.manifests, options)?);
+    if !files.manifests.is_empty() || !files.settings.is_empty() {
+        linted.manifests = Some(manifests::check(&files.manifests, files.settings, options)?);
     }
     if !files.load_balancers.is_empty() {
         linted.proxies = Some(proxies::check(&files.load_balancers, session)?);

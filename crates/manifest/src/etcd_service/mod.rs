@@ -51,6 +51,15 @@ impl EtcdService {
         }
     }
 
+    /// An etcd that is started with this configuration file, and with nothing else.
+    pub fn of_config_file(file: ServiceFile) -> Self {
+        let unit = Unit::parse(["[Service]\nExecStart=etcd --config-file /etcd.yml"]);
+        Self {
+            service: Service::of(&unit, &Specifiers::default()),
+            config: Some(file),
+        }
+    }
+
     /// The value of a flag in a single file, which may be a unit, variables or a configuration.
     pub fn flag_in(file: ServiceFile, flag: &str) -> Option<String> {
         let config = yaml::parse(file.text.as_bytes()).map(|tree| config_file::settings(&tree));

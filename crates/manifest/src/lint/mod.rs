@@ -12,6 +12,7 @@ mod rule;
 mod rules;
 mod run;
 mod running;
+mod settings;
 mod subject;
 #[cfg(test)]
 mod tests;
@@ -23,4 +24,5 @@ pub use rule::Rule;
 pub use rules::{all_rules, document};
 pub use run::lint;
 pub use running::errors_of_running;
+pub use settings::{lint_kubeadm, lint_service};
 pub use subject::LintFile;

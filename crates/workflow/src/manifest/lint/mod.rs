@@ -4,10 +4,11 @@
 
 mod files;
 mod host;
+mod settings;
 #[cfg(test)]
 mod tests;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_manifest::flags::Program;
@@ -15,10 +16,13 @@ use etcdha_manifest::lint::{LintFile, LintReport, lint, required_evidence};
 use files::InputManifest;
 use host::HostRoot;
 use jiff::Timestamp;
+pub use settings::SettingsKind;
 
 /// What to lint.
 #[derive(Clone, Debug)]
 pub struct LintRequest {
+    /// Files that set etcd's flags without being manifests.
+    pub settings: Vec<(PathBuf, SettingsKind)>,
     /// Manifests, and directories of manifests.
     pub paths: Vec<PathBuf>,
     /// Where the hosts' files are.
@@ -46,6 +50,9 @@ pub enum LintError {
     /// A manifest or directory can't be read.
     #[error(transparent)]
     File(#[from] FileError),
+    /// A file does not tell etcd's settings.
+    #[error("{} can't be checked: {why}", path.display())]
+    Settings { path: PathBuf, why: String },
     /// A directory holds neither etcd nor kube-apiserver.
     #[error("no manifest of etcd or kube-apiserver in {}", path.display())]
     NoManifests {
@@ -86,6 +93,19 @@ pub fn lint_manifests(request: &LintRequest) -> Result<LintReport, LintError> {
         if let Err(error) = &inputs.pod {
             report.push_unreadable(&inputs.display_name, error);
         }
+    }
+    // A unit in its usual place belongs to this machine.
+    for (path, kind) in &request.settings {
+        let is_installed =
+            path.starts_with("/etc") || path.starts_with("/usr/lib") || path.starts_with("/lib");
+        let root = named.or_else(|| is_installed.then_some(Path::new("/")));
+        for finding in settings::lint(path, *kind, root)? {
+            // A unit and its file of variables may both have been named.
+            if !report.findings.contains(&finding) {
+                report.findings.push(finding);
+            }
+        }
+        report.files += 1;
     }
     Ok(report)
 }

@@ -18,6 +18,7 @@ fn rules(paths: &[&Path], host_files: HostFiles) -> (Vec<&'static str>, Vec<&'st
     let paths = paths.iter().map(|path| (*path).to_owned()).collect();
     let now = "2026-11-21T08:00:00Z".parse().unwrap();
     let report = lint_manifests(&LintRequest {
+        settings: Vec::new(),
         paths,
         host_files,
         now,
