@@ -137,9 +137,16 @@ fn explanation(id: &str, kind: &str, page: &str) -> Option<String> {
         });
         if is_named {
             let mut text = format!("{} is {kind}.\n\n", cells[0].trim_matches('`'));
+            let mut pages = Vec::new();
             for (header, cell) in headers.iter().zip(&cells).skip(1) {
-                text += &wrapped(&format!("{header}: {}", without_links(cell)));
+                text += &wrapped(&format!("{header}: {}", without_links(cell, &mut pages)));
                 text.push('\n');
+            }
+            if headers.contains(&"Danger") {
+                text += "What to do: etcdha doctor prints the fix below it, for your cluster's state.\n";
+            }
+            for page in pages {
+                text += &format!("See: {page}\n");
             }
             return Some(text);
         }
@@ -147,15 +154,23 @@ fn explanation(id: &str, kind: &str, page: &str) -> Option<String> {
     None
 }
 
-/// Replaces each Markdown link by its text.
-fn without_links(cell: &str) -> String {
+/// Replaces each Markdown link by its text, and adds the page that it leads to to `pages`.
+fn without_links(cell: &str, pages: &mut Vec<String>) -> String {
     let mut text = cell.replace("\\|", "|");
     while let Some(middle) = text.find("](")
         && let Some(start) = text[..middle].rfind('[')
         && let Some(length) = text[middle..].find(')')
     {
-        text.replace_range(middle..=middle + length, "\" in the manual");
-        text.replace_range(start..=start, "\"");
+        // The tables are in docs/reference, and their links are relative to that.
+        let target = &text[middle + 2..middle + length];
+        pages.push(match target.strip_prefix("../") {
+            Some(page) => format!("docs/{page}"),
+            None if target.starts_with('#') => format!("docs/reference/refusals.md{target}"),
+            None if target.contains("://") => target.to_owned(),
+            None => format!("docs/reference/{target}"),
+        });
+        text.replace_range(middle..=middle + length, "");
+        text.remove(start);
     }
     text
 }
@@ -179,6 +194,17 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn a_link_keeps_its_text_and_names_its_page() {
+        let mut pages = Vec::new();
+        let text = without_links(
+            "[Most releases](../guides/a.md#b) have [it](c.md)",
+            &mut pages,
+        );
+        assert_eq!(text, "Most releases have it");
+        assert_eq!(pages, ["docs/guides/a.md#b", "docs/reference/c.md"]);
     }
 
     #[test]
