@@ -114,9 +114,10 @@ const SAVE_AGAIN: &str = "write one with: etcdha doctor --save FILE";
 
 fn load(path: &Path) -> Result<Inventory, CliError> {
     let shown = path.display();
-    let bytes = files::read_optional(path)?;
-    let bytes =
-        bytes.ok_or_else(|| CliError::usage(format!("{shown} does not exist")).fix(SAVE_AGAIN))?;
+    if !etcdha_host::stat::exists(path)? {
+        return Err(CliError::usage(format!("{shown} does not exist")).fix(SAVE_AGAIN));
+    }
+    let bytes = files::read_part(path, 0, Inventory::MAX_SAVED_BYTES + 1)?;
     Inventory::from_json(&bytes).map_err(|error| {
         CliError::usage(format!("{shown} is not a saved inventory: {error}")).fix(SAVE_AGAIN)
     })

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use etcdha_manifest::EtcdSettings;
 use etcdha_model::{ClusterSpec, recorded_text, withheld, without_credentials};
 use etcdha_plan::WriteFile;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
@@ -19,6 +20,8 @@ const WITHHELD: &str = "withheld";
 /// Why a file is not a saved inventory.
 #[derive(Debug, thiserror::Error)]
 pub enum SavedInventoryError {
+    #[error("it is larger than 32 MiB")]
+    TooLarge,
     #[error("it is not JSON: {0}")]
     NotJson(serde_json::Error),
     #[error("its {field} is {found}, expected {expected}")]
@@ -33,6 +36,13 @@ pub enum SavedInventoryError {
     InvalidClusterFile(String),
 }
 
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Head {
+    api_version: Option<String>,
+    kind: Option<String>,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Contents {
@@ -41,6 +51,9 @@ struct Contents {
 }
 
 impl Inventory {
+    /// The size of the largest file that is read. A node takes about 10 kB of it.
+    pub const MAX_SAVED_BYTES: usize = 32 << 20;
+
     /// Returns the text of the file, without secrets.
     ///
     /// # Errors
@@ -65,20 +78,26 @@ impl Inventory {
     pub fn from_json(bytes: &[u8]) -> Result<Self, SavedInventoryError> {
         // Editors on Windows add a byte order mark.
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-        let document: Value =
-            serde_json::from_slice(bytes).map_err(SavedInventoryError::NotJson)?;
-        for (field, expected) in [("kind", KIND), ("apiVersion", API_VERSION)] {
-            let found = document.get(field).and_then(Value::as_str);
-            if found != Some(expected) {
+        if bytes.len() > Self::MAX_SAVED_BYTES {
+            return Err(SavedInventoryError::TooLarge);
+        }
+        // A tree of JSON values would take 60 times the size of the file.
+        serde_json::from_slice::<IgnoredAny>(bytes).map_err(SavedInventoryError::NotJson)?;
+        let head: Head = serde_json::from_slice(bytes).unwrap_or_default();
+        for (field, found, expected) in [
+            ("kind", head.kind, KIND),
+            ("apiVersion", head.api_version, API_VERSION),
+        ] {
+            if found.as_deref() != Some(expected) {
                 return Err(SavedInventoryError::OtherDocument {
                     field,
-                    found: found.unwrap_or("missing").to_owned(),
+                    found: found.unwrap_or_else(|| "missing".to_owned()),
                     expected,
                 });
             }
         }
         let contents: Contents =
-            serde_json::from_value(document).map_err(SavedInventoryError::Invalid)?;
+            serde_json::from_slice(bytes).map_err(SavedInventoryError::Invalid)?;
         let mut inventory = contents.inventory;
         if let Some(lines) = contents.cluster_file {
             let checked = ClusterSpec::parse(&lines.join("\n"))

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::{self, FileError};
 use zeroize::Zeroizing;
 
+const MAX_SECRET_BYTES: u64 = 1 << 20;
+
 /// Why a secret file was not read.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretFileError {
@@ -42,13 +44,32 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, SecretFileError> {
         path: path.to_owned(),
         source,
     };
-    let mut file = files::open_regular(path)?;
+    let file = files::open_regular(path)?;
     let mode = file.metadata().map_err(failed)?.mode() & 0o7777;
     if mode & 0o077 != 0 {
         let path = path.to_owned();
         return Err(SecretFileError::TooPermissive { path, mode });
     }
     let mut text = Zeroizing::new(String::new());
-    file.read_to_string(&mut text).map_err(failed)?;
+    file.take(MAX_SECRET_BYTES + 1)
+        .read_to_string(&mut text)
+        .map_err(failed)?;
+    if text.len() as u64 > MAX_SECRET_BYTES {
+        let why = "it is larger than 1 MiB, so it holds no key or credentials";
+        return Err(failed(std::io::Error::other(why)).into());
+    }
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_huge_file_is_not_read_as_a_secret() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(8 << 30).unwrap();
+        let error = etcdha_model::error_chain(&read_secret(file.path()).unwrap_err());
+        assert!(error.contains("larger than 1 MiB"), "{error}");
+    }
 }
