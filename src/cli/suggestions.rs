@@ -16,6 +16,10 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("cluster-health", "etcdha status"),
     ("health", "etcdha status"),
     ("member delete", "etcdha member remove NODE"),
+    ("member rm", "etcdha member remove NODE"),
+    ("etcd snapshot", "etcdha snapshot save LOCATION"),
+    ("etcd members", "etcdha member list"),
+    ("etcd status", "etcdha status"),
     ("member ls", "etcdha member list"),
     ("member status", "etcdha status"),
     ("members", "etcdha member list"),
@@ -146,6 +150,7 @@ pub(super) fn suggestion(error: &clap::Error, tree: &Command, args: &[OsString])
         (None, _, flag @ ("--json" | "--yaml")) => {
             Some(format!("use -o {} in place of {flag}", &flag[2..]))
         }
+        (None, "add", "--peer-urls") => Some("etcdha member add NAME=ADDRESS".to_owned()),
         (None, name @ ("upgrade" | "downgrade"), release)
             if release.parse::<etcdha_model::EtcdVersion>().is_ok() =>
         {
@@ -161,6 +166,15 @@ pub(super) fn remove_unsafe_suggestions(
     tree: &Command,
     args: &[OsString],
 ) {
+    let (command, _) = typed_command(tree, args);
+    let is_hidden = |flag: &str| {
+        let mut flags = command.get_arguments();
+        flags.any(|it| it.is_hide_set() && it.get_long() == flag.strip_prefix("--"))
+    };
+    if matches!(error.get(ContextKind::SuggestedArg), Some(ContextValue::String(flag)) if is_hidden(flag))
+    {
+        error.remove(ContextKind::SuggestedArg);
+    }
     let mut names = match error.remove(ContextKind::SuggestedSubcommand) {
         Some(ContextValue::Strings(names)) => names,
         Some(ContextValue::String(name)) => vec![name],
@@ -170,13 +184,13 @@ pub(super) fn remove_unsafe_suggestions(
         .get(ContextKind::InvalidSubcommand)
         .map(ToString::to_string)
         .unwrap_or_default();
-    let (parent, _) = typed_command(tree, args);
     names.retain(|name| {
-        let is_visible = parent
+        let is_visible = command
             .get_subcommands()
             .any(|command| command.get_name() == name && !command.is_hide_set());
-        // For clap, `resume` is also similar to `rescue` and `renew`.
-        let is_far_fetched = name == "resume" && strsim::damerau_levenshtein(&typed, name) > 1;
+        // For clap, `resume` is also similar to `rescue` and `renew`, and `history` to `restor`.
+        let is_far_fetched = ["resume", "history"].contains(&name.as_str())
+            && strsim::damerau_levenshtein(&typed, name) > 1;
         is_visible && !is_far_fetched && !NEVER_SUGGESTED.contains(&name.as_str())
     });
     if !names.is_empty() {

@@ -107,6 +107,13 @@ impl<'a> Change<'a> {
         };
         if needs_consent_to_pause(&self.plan) {
             format!("{question}, although the cluster pauses meanwhile?")
+        } else if self
+            .plan
+            .steps
+            .iter()
+            .any(|step| matches!(step.action, etcdha_plan::Action::SwapData(_)))
+        {
+            format!("{question}, which replace the cluster's data?")
         } else {
             format!("{question}?")
         }

@@ -19,9 +19,10 @@ use super::session::Session;
 /// Find mistakes in a cluster file, in manifests or in a load balancer's files
 ///
 /// It recognizes each file by its contents: a cluster file or a front end's file; a manifest of etcd
-/// or kube-apiserver, or a directory of them; a configuration of haproxy, keepalived, nginx or
-/// kube-proxy; an apiserver's certificate. Files of several hosts are compared with each other, and
-/// load balancers with the cluster file. `etcdha help ID` explains a rule.
+/// or kube-apiserver, or a directory of them; etcd's unit, environment file or configuration file; a
+/// configuration of kubeadm, haproxy, keepalived, nginx or kube-proxy; an apiserver's certificate.
+/// Files of several hosts are compared with each other, and load balancers with the cluster file.
+/// `etcdha help ID` explains a rule.
 ///
 /// Examples:
 ///   $ etcdha lint

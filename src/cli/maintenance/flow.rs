@@ -21,6 +21,7 @@ use crate::cli::change::{
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
+use crate::cli::output::sanitize;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
@@ -213,6 +214,9 @@ impl<'a> Maintenance<'a> {
 
     fn report(&self, receipt: &Path, results: Results<'_>) -> Outcome {
         self.output.emit(&ChangeResult::Applied(receipt))?;
+        if self.output.quiet && !self.output.format.is_machine() {
+            self.output.raw(&format!("{}\n", sanitize(results.done)))?;
+        }
         self.output.note(results.done);
         self.output.note(format!("Receipt: {}", receipt.display()));
         Ok(ExitCode::Done)

@@ -37,6 +37,16 @@ pub(in crate::cli) struct PackagesArgs {
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
+    /// The same as FILE
+    #[arg(
+        long,
+        value_name = "FILE",
+        conflicts_with = "file",
+        env = "ETCDHA_PACKAGES_OUT",
+        help_heading = "Target"
+    )]
+    out: Option<PathBuf>,
+
     /// The host to take them from, as ssh knows it [default: this machine]
     #[arg(long, value_name = "HOST", help_heading = "Target")]
     from: Option<String>,
@@ -104,7 +114,7 @@ impl Report for v1::Packages {
 
 pub(in crate::cli) fn run(args: &PackagesArgs, session: &Session, output: &Output) -> Outcome {
     // Before the minutes that collecting takes.
-    if let Some(file) = &args.file {
+    if let Some(file) = args.file.as_ref().or(args.out.as_ref()) {
         ensure_absent(file)?;
         files::require_dir(std::path::absolute(file)?.with_file_name(""))?;
     }
@@ -114,7 +124,11 @@ pub(in crate::cli) fn run(args: &PackagesArgs, session: &Session, output: &Outpu
         "kubernetes-{}-{}.tar.gz",
         index.kubernetes, index.architecture
     );
-    let file = args.file.clone().unwrap_or_else(|| name.into());
+    let file = args
+        .file
+        .clone()
+        .or_else(|| args.out.clone())
+        .unwrap_or_else(|| name.into());
     ensure_absent(&file)?;
     let write = || {
         with_progress(

@@ -49,7 +49,8 @@ impl Output {
     /// # Errors
     /// It can't be printed.
     pub fn show_plan<P: Report>(&self, plan: &P, change: ChangeArgs) -> Result<(), CliError> {
-        if change.dry_run || !self.format.is_machine() {
+        let is_unread = self.quiet && change.yes;
+        if change.dry_run || !(self.format.is_machine() || is_unread) {
             self.emit(plan)?;
         } else if !change.yes {
             self.emit_to_stderr(plan);

@@ -81,8 +81,17 @@ pub(super) struct SaveArgs {
 
 pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load_optional(session)?;
-    let mut access = etcd::access_or_this_host(&args.etcd, spec.as_ref())?;
-    if let (Some(endpoint), true) = (&args.endpoint, args.etcd.endpoints.is_empty()) {
+    let mut flags = args.etcd.clone();
+    if let Some(endpoint) = &args.endpoint
+        && endpoint.to_string().starts_with("http://")
+        && spec.is_none()
+        && !etcd::names_endpoints(&flags)
+    {
+        // Such a member needs no CA, so nothing has to be looked for on this host.
+        flags.endpoints.push(endpoint.clone().into());
+    }
+    let mut access = etcd::access_or_this_host(&flags, spec.as_ref())?;
+    if let (Some(endpoint), true) = (&args.endpoint, flags.endpoints.is_empty()) {
         // If the given endpoint is reachable, it also provides the list of the other members.
         access.endpoints.insert(0, endpoint.clone());
     }

@@ -69,7 +69,7 @@ mod tests {
     fn a_huge_file_is_not_read_as_a_secret() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(8 << 30).unwrap();
-        let error = etcdha_model::error_chain(&read_secret(file.path()).unwrap_err());
+        let error = format!("{:?}", read_secret(file.path()).unwrap_err());
         assert!(error.contains("larger than 1 MiB"), "{error}");
     }
 }

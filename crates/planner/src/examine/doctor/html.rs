@@ -8,7 +8,7 @@ use etcdha_pki::check::WARN_DAYS;
 use super::Examination;
 use crate::examine::overview::Overview;
 use crate::examine::status::MemberRole;
-use crate::findings::Danger;
+use crate::findings::{Danger, grouped};
 
 /// The end of the timeline. Its scale is logarithmic, and style.css has the places of its marks.
 const TIMELINE_DAYS: f64 = 3650.0;
@@ -90,9 +90,10 @@ fn summary(html: &mut Html, overview: &Overview) {
 }
 
 fn findings(html: &mut Html, found: &Examination, title: &str, is_shown: impl Fn(Danger) -> bool) {
-    for (index, finding) in found
-        .findings
-        .iter()
+    // As in the terminal, a cause stands above what follows from it.
+    let groups = grouped(&found.findings).into_iter();
+    let ordered = groups.flat_map(|group| std::iter::once(group.cause).chain(group.effects));
+    for (index, finding) in ordered
         .filter(|finding| is_shown(finding.danger))
         .enumerate()
     {
@@ -211,6 +212,12 @@ fn backups(html: &mut Html, found: &Examination) {
                 .text(run.at.strftime("%F %R UTC"))
                 .element("<td><strong>", result, "</strong>");
         }
+    }
+    for (host, seconds) in &found.unsaved_seconds {
+        html.element("<tr><td>Follower<td>", host, "<td colspan=2>")
+            .text(format_args!(
+                "the writes of the last {seconds} s are not saved yet"
+            ));
     }
     html.raw("</table>");
 }
