@@ -37,6 +37,9 @@ end_group() { [ -z "$1" ] || kill -- "-$1" 2>/dev/null || true; }
 # Cargo's output directory.
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
+LOGS=$ROOT/target/test-logs
+APT_LOG=$LOGS/apt.log
+
 # Incremental compilation makes a one-off build take 50% longer for no benefit. Keep it only if
 # incremental files already exist, as they do in a developer's checkout.
 if ! compgen -G "$TARGET/debug/incremental/*" >/dev/null; then
@@ -53,3 +56,11 @@ need_cargo() {
     command -v cargo >/dev/null || die "cargo is missing: install it with rustup, https://rustup.rs"
     scripts/fetch build
 }
+
+# Compiles the programs and all their tests. Whatever uses this build shares one compilation.
+build_for_tests() {
+    cargo test --locked "${PACKAGES[@]}" --no-run --lib --bins --test '*' "$@"
+}
+
+# Makes cargo and nextest start test programs as root, while the build stays the user's.
+RUN_AS_ROOT=(--config "target.'cfg(all())'.runner = ['$ROOT/scripts/lib/as-root']")

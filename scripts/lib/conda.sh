@@ -20,7 +20,7 @@ conda_install() {
     rm -rf "$directory.new"
     "$conda" create --quiet --yes --prefix "$directory.new" --override-channels --channel conda-forge "$@" >&2 ||
         die "could not get $* from conda-forge; the words of ${conda##*/} are above"
-    "$check" "$directory.new" >&2 || die "$* from conda-forge does not run on this machine"
+    "$check" "$directory.new" >/dev/null || die "$* from conda-forge does not run on this machine"
     echo "$*" >"$directory.new/recipe"
     rm -rf "$directory"
     mv "$directory.new" "$directory"

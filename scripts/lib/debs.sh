@@ -26,6 +26,14 @@ debian_mirror() {
     fi
 }
 
+# Runs apt-get with the private configuration. Its output is shown only if it fails.
+apt_logged() {
+    mkdir -p "${APT_LOG%/*}"
+    APT_CONFIG=$APT/apt.conf apt-get --quiet "$@" >>"$APT_LOG" 2>&1 && return
+    tail -n 12 "$APT_LOG" >&2
+    return 1
+}
+
 # apt_prepare LIST...
 # Writes the private apt configuration and reads the given lists of packages, each as
 # SUITE or, for its sources, as SUITE/source.
@@ -58,7 +66,7 @@ apt_prepare() {
 			Acquire::GzipIndexes "true";
 		CONF
     } >"$apt/apt.conf"
-    APT_CONFIG=$apt/apt.conf apt-get update -q >&2 ||
+    apt_logged update ||
         die "cannot read Debian's package lists from $mirror; ETCDHA_DEBIAN_MIRROR names another mirror"
 }
 
@@ -67,7 +75,7 @@ apt_prepare() {
 debs_download() {
     local downloads=$1 tree=$2 suite=$3 packages=("${@:4}") deb
     mkdir -p "$downloads" "$tree"
-    (cd "$downloads" && APT_CONFIG=$APT/apt.conf apt-get download -q "${packages[@]/%//$suite}" >&2) ||
+    (cd "$downloads" && apt_logged download "${packages[@]/%//$suite}") ||
         die "cannot download ${packages[*]} from Debian $suite"
     for deb in "$downloads"/*.deb; do
         dpkg -x "$deb" "$tree"
@@ -83,20 +91,45 @@ debs_download() {
 
 # debs_unpack NAME SUITE CHECK PACKAGE...
 # Unpacks packages of a suite to $DEBS/NAME. CHECK is a function that receives the tree and runs its
-# programs. The directory is renamed into place afterwards, so it is complete if it exists.
+# programs. SELF_CONTAINED lists the programs that get libraries of their own. The file "recipe" is
+# written last, so the directory is complete if it has that.
 debs_unpack() {
     local name=$1 suite=$2 check=$3 packages=("${@:4}")
-    local recipe="$suite ${packages[*]}" work=$DEBS/.unpack
+    local recipe="$suite ${packages[*]}" work=$DEBS/.unpack programs=${SELF_CONTAINED:-}
+    # Those programs have this directory's path in them.
+    [ -z "$programs" ] || recipe+=" in $DEBS"
     [ "$(cat "$DEBS/$name/recipe" 2>/dev/null)" != "$recipe" ] || return 0
-    note "fetching $name: ${packages[*]} from Debian $suite"
+    note "unpacking $name from Debian $suite to ${DEBS#"$ROOT"/}"
     rm -rf "$work"
     apt_prepare_once
     debs_download "$work/debs" "$work/tree" "$suite" "${packages[@]}"
-    "$check" "$work/tree" >&2 || die "$name from Debian $suite does not run on this machine"
-    echo "$recipe" >"$work/tree/recipe"
     rm -rf "${DEBS:?}/$name"
     mv "$work/tree" "$DEBS/$name"
+    [ -z "$programs" ] || add_libraries "$DEBS/$name" "$suite" "$programs" "${packages[@]}"
+    if ! "$check" "$DEBS/$name" >"$work/output" 2>&1; then
+        cat "$work/output" >&2
+        die "$name from Debian $suite does not run on this machine"
+    fi
+    echo "$recipe" >"$DEBS/$name/recipe"
     rm -rf "$work"
+}
+
+# add_libraries TREE SUITE PROGRAMS PACKAGE...
+# Gives programs the libraries and the loader of their own suite, so that they use none of the
+# machine's. An RPATH also holds for the libraries' own dependencies, and unlike LD_LIBRARY_PATH it
+# does not affect what the programs start.
+add_libraries() {
+    local tree=$1 suite=$2 programs=$3 work=$DEBS/.unpack libraries program loader
+    mapfile -t libraries < <(APT_CONFIG=$APT/apt.conf apt-get install --simulate --no-install-recommends \
+        --target-release "$suite" "${@:4}" | awk '$1 == "Inst" && $2 ~ /^z?lib/ { print $2 }')
+    [ "${#libraries[@]}" -gt 0 ] || die "apt can't tell which libraries ${*:4} need"
+    debs_download "$work/library-debs" "$work/libraries" "$suite" "${libraries[@]}"
+    mv "$work/libraries/usr/lib/$(uname -m)-linux-gnu" "$tree/libraries"
+    for program in $programs; do
+        loader=$(patchelf --print-interpreter "$tree/$program")
+        patchelf --set-interpreter "$tree/libraries/${loader##*/}" "$tree/$program"
+        patchelf --force-rpath --set-rpath "$tree/libraries" "$tree/$program"
+    done
 }
 
 # Reads the package lists once per run, when the first package is needed.

@@ -68,6 +68,16 @@ guest_unpacked() {
     done < <(LD_LIBRARY_PATH=$libraries ldd "$tree$program" | grep -o '/[^ ]*')
 }
 
+# guest_self_contained ROOT TREE PATH: copies a program that scripts/fetch has given its own libraries.
+# They keep their paths, which the program has in it.
+guest_self_contained() {
+    local root=$1 tree=$2 program=$3 file
+    install -D "$tree$program" "$root$program"
+    while read -r file; do
+        install -D "$file" "$root$file"
+    done < <("$(patchelf --print-interpreter "$tree$program")" --list "$tree$program" | grep -o '/[^ ]*')
+}
+
 # guest_kube_proxy ROOT KUBE_PROXY: copies kube-proxy and the programs it calls. Uses legacy
 # iptables, which does not need nft.
 guest_kube_proxy() {

@@ -9,11 +9,18 @@
 #   venv:     python3 is able to make a virtual environment
 BUILD_TOOLS='
 cc gcc
+/usr/include/stdio.h libc6-dev
 '
 
-TEST_TOOLS='
-g++ g++
-readelf binutils
+# What the scripts need to download and unpack Debian's packages.
+FETCH_TOOLS='
+flock util-linux
+patchelf patchelf
+/usr/share/keyrings/debian-archive-keyring.gpg debian-archive-keyring
+'
+
+# What test hosts are made with.
+HOST_TOOLS='
 ip iproute2
 mount mount
 unshare util-linux
@@ -21,19 +28,19 @@ ps procps
 curl curl
 nft nftables
 openssl openssl
+ssh openssh-client
+'
+
+TEST_TOOLS="$HOST_TOOLS"'
 systemd-analyze systemd
 age age
-age-keygen age
 zstd zstd
 gzip gzip
 setpriv util-linux
 strace strace
 sudo sudo
-shellcheck shellcheck
 venv: python3-venv
-lib:libsqlite3.so.0 libsqlite3-0
 /etc/ssl/certs/ca-certificates.crt ca-certificates
-/usr/share/keyrings/debian-archive-keyring.gpg debian-archive-keyring
 '
 
 # Additional tools that scripts/kubernetes calls.
@@ -64,20 +71,28 @@ missing_packages() {
 # Installs the missing packages of a list, then checks again.
 ensure_tools() {
     local missing
-    mapfile -t missing < <(missing_packages "$1")
+    mapfile -t missing < <(missing_packages "$1" | sort -u)
     [ "${#missing[@]}" -gt 0 ] || return 0
     command -v apt-get >/dev/null || die "missing, and there is no apt-get to install it: ${missing[*]}"
-    note "installing ${missing[*]}"
-    if ! install_packages "${missing[@]}"; then
-        die "could not install the missing packages, do it by hand: apt-get install ${missing[*]}"
+    note "installing ${missing[*]} (log: ${APT_LOG#"$ROOT"/})"
+    mkdir -p "${APT_LOG%/*}"
+    if ! install_packages "${missing[@]}" >>"$APT_LOG" 2>&1; then
+        tail -n 12 "$APT_LOG" >&2
+        die "apt can't install them, or would remove another package; decide yourself: apt-get install ${missing[*]}"
     fi
     mapfile -t missing < <(missing_packages "$1")
     [ "${#missing[@]}" -eq 0 ] || die "installed, but its program is still missing: ${missing[*]}"
 }
 
-# Stale package lists name versions that the mirror has dropped, so a failure is retried once.
 install_packages() {
-    local install=(env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -qy --no-install-recommends "$@")
-    as_root "${install[@]}" >&2 && return
-    as_root apt-get update -q >&2 && as_root "${install[@]}" >&2
+    local codename install=(env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300
+        install --quiet --yes --no-install-recommends --no-remove "$@")
+    as_root "${install[@]}" && return
+    # Stale package lists name versions that the mirror has dropped.
+    as_root apt-get update --quiet && as_root "${install[@]}" && return
+    # A backport that the machine has already may work only with the backports of these packages.
+    # shellcheck disable=SC1091
+    codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-}")
+    apt-cache policy | grep -F "n=$codename-backports" >/dev/null &&
+        as_root "${install[@]}" --target-release "$codename-backports"
 }

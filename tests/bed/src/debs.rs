@@ -196,8 +196,7 @@ impl Binaries {
         self.find_in("containerd/usr/sbin/runc", "runc")
     }
 
-    /// Returns haproxy, keepalived or nginx. Run them with [`Binaries::proxy_libraries`] as
-    /// `LD_LIBRARY_PATH`.
+    /// Returns haproxy, keepalived or nginx.
     ///
     /// # Errors
     /// It was not fetched.
@@ -214,25 +213,12 @@ impl Binaries {
         self.find_in(relative, "libnginx-mod-stream")
     }
 
-    /// Returns the directory of the libraries that came with the proxies.
-    ///
-    /// # Errors
-    /// They were not fetched.
-    pub fn proxy_libraries(&self) -> Result<PathBuf> {
-        let relative = format!("proxies/usr/lib/{}-linux-gnu", env::consts::ARCH);
-        self.find_in(&relative, "liblua5.3-0")
-    }
-
-    /// Returns sshd, and the directory of the libraries that came with it.
+    /// Returns sshd.
     ///
     /// # Errors
     /// It was not fetched.
-    pub fn sshd(&self) -> Result<(PathBuf, PathBuf)> {
-        let libraries = format!("sshd/usr/lib/{}-linux-gnu", env::consts::ARCH);
-        Ok((
-            self.find_in("sshd/usr/sbin/sshd", "openssh-server")?,
-            self.find_in(&libraries, "libwrap0")?,
-        ))
+    pub fn sshd(&self) -> Result<PathBuf> {
+        self.find_in("sshd/usr/sbin/sshd", "openssh-server")
     }
 
     fn program(&self, directory: &str, program: &str, package: &str) -> Result<PathBuf> {
@@ -243,7 +229,7 @@ impl Binaries {
         let path = self.root.join(relative);
         path.canonicalize().with_context(|| {
             format!(
-                "{} is missing: run scripts/fetch, which unpacks Debian's package {package} there",
+                "{} is missing: run scripts/fetch servers, which unpacks Debian's package {package} there",
                 path.display()
             )
         })

@@ -240,13 +240,11 @@ impl Fixture {
                 "daemon off;",
             ],
         };
-        let (path, libraries) = proxy(program);
-        let path = path.display().to_string();
-        let libraries = format!("LD_LIBRARY_PATH={}", libraries.display());
+        let path = proxy(program);
         let all: Vec<_> = rights
             .iter()
             .map(String::as_str)
-            .chain(["env", &libraries, &path])
+            .chain([path.as_str()])
             .chain(args.iter().copied())
             .collect();
         self.host(name).spawn(program, &all).unwrap()
@@ -357,19 +355,18 @@ impl Load {
     }
 }
 
-/// A program and its libraries.
-pub(super) fn proxy(program: &str) -> (PathBuf, PathBuf) {
-    let binaries = Binaries::find();
-    let program = binaries.proxy(program).unwrap();
-    (program, binaries.proxy_libraries().unwrap())
+fn proxy(program: &str) -> String {
+    Binaries::find()
+        .proxy(program)
+        .unwrap()
+        .display()
+        .to_string()
 }
 
 /// Runs a proxy's own configuration check on a host.
 pub(super) fn check(host: &Host, program: &str, args: &[&str]) -> Result<(), String> {
-    let (path, libraries) = proxy(program);
-    let libraries = format!("LD_LIBRARY_PATH={}", libraries.display());
-    let path = path.display().to_string();
-    let all: Vec<_> = ["env", &libraries, &path]
+    let path = proxy(program);
+    let all: Vec<_> = [path.as_str()]
         .into_iter()
         .chain(args.iter().copied())
         .collect();

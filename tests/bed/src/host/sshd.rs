@@ -54,11 +54,8 @@ impl Host {
             self.name(),
             prepared.stderr
         );
-        let (sshd, libraries) = Binaries::find().sshd()?;
-        let libraries = format!("LD_LIBRARY_PATH={}", libraries.display());
-        let sshd = sshd.display().to_string();
-        let args = ["env", &libraries, &sshd, "-D", "-e", "-f"];
-        let server = self.spawn("sshd", &[&args[..], &["/run/keys/config"]].concat())?;
+        let sshd = Binaries::find().sshd()?.display().to_string();
+        let server = self.spawn("sshd", &[&sshd, "-D", "-e", "-f", "/run/keys/config"])?;
         let address = (self.address(), 22);
         wait::until_true("sshd", DEADLINE, || TcpStream::connect(address).is_ok())?;
         let home = home.to_owned();
