@@ -29,7 +29,7 @@ jobs:
             target/debug/.fingerprint
             target/debug/build
             target/debug/deps
-            target/dist
+            target/release
             target/*-linux-musl
           key: build-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
           restore-keys: build-

@@ -1,6 +1,6 @@
 name: Soak
 
-# Runs every shard of scripts/soak, each on a machine of its own.
+# Runs scripts/soak, and searches for faults with new seeds on another machine.
 on:
   schedule:
     - cron: "43 1 * * *"
@@ -11,32 +11,17 @@ permissions:
   contents: read
 
 jobs:
-  list:
+  soak:
     runs-on: ubuntu-24.04
-    timeout-minutes: 5
-    outputs:
-      shards: ${{ steps.list.outputs.shards }}
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - id: list
-        run: |
-          shards=$(scripts/soak --json)
-          echo "shards=$shards" >>"$GITHUB_OUTPUT"
-
-  shard:
-    needs: list
-    runs-on: ubuntu-24.04
-    # The shard's 40 minutes, and the time for downloads and the build.
-    timeout-minutes: 80
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
-        shard: ${{ fromJSON(needs.list.outputs.shards) }}
-    env:
-      # Each run gets new random cases, and a job that is run again gets the same ones.
-      PROPTEST_RNG_SEED: ${{ github.run_number }}
+        include:
+          - {name: named, arguments: ""}
+          - {name: random, arguments: random 120}
+    # A release waits for the named tests only, because a random search has no end.
+    continue-on-error: ${{ matrix.name == 'random' && github.event_name == 'push' }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -50,15 +35,17 @@ jobs:
             target/debug/.fingerprint
             target/debug/build
             target/debug/deps
-            target/dist
+            target/release
             target/*-linux-musl
           key: build-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
           restore-keys: build-
-      - run: .github/in-debian scripts/soak ${{ matrix.shard }}
+      - run: .github/in-debian scripts/soak ${{ matrix.arguments }}
       - if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4
         with:
-          name: soak-${{ matrix.shard }}
+          name: soak-${{ matrix.name }}
           path: |
             target/test-logs
             target/durations.txt
+            tests/e2e/walk/named.rs
+            fuzz/failures

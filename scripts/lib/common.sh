@@ -64,3 +64,10 @@ build_for_tests() {
 
 # Makes cargo and nextest start test programs as root, while the build stays the user's.
 RUN_AS_ROOT=(--config "target.'cfg(all())'.runner = ['$ROOT/scripts/lib/as-root']")
+
+# Tests can't ask for a password. So this asks once, and refreshes it for as long as the script runs.
+keep_sudo_alive() {
+    [ "$EUID" -ne 0 ] || return 0
+    as_root true
+    while sleep 60 && kill -0 $$; do sudo -nv; done </dev/null >/dev/null 2>&1 &
+}

@@ -1,53 +1,37 @@
 # shellcheck shell=bash disable=SC2034
-# Reads the tables in tests/tiers, which say what scripts/test and each shard of scripts/soak run.
+# Reads the tables in tests/tiers, which say in which tier each end-to-end test runs.
 
 TIERS=$ROOT/tests/tiers
-# Every run appends a line for each end-to-end test and each part that has passed: NAME SECONDS.
+# Every run appends a line for each end-to-end test that has passed: NAME WALL PROCESSOR.
 RECORDED_DURATIONS=$TARGET/durations.txt
 
 # table NAME: prints the rows of a table, without comments and empty lines.
 table() { sed -e '/^#/d' -e '/^ *$/d' "$TIERS/$1.txt"; }
 
-# Prints the name of each part as the tables spell it.
-list_parts() { basename --multiple scripts/parts/* | sed 's/^/part:/'; }
-
 # Prints the name of each end-to-end test. It builds them if necessary.
 list_tests() {
-    cargo test --locked "${PACKAGES[@]}" --test e2e -- --list --format terse | sed -n 's/: test$//p'
+    cargo test --quiet --locked "${PACKAGES[@]}" --test e2e -- --list --format terse | sed -n 's/: test$//p'
 }
 
-# Reads names, and prints for each one: NAME GROUP PATTERN. The longest pattern that matches decides.
-# A name that no pattern matches gets the group "-".
-assign_groups() {
+# Reads names, and prints for each one: NAME TIER WEIGHT PATTERN.
+assign_tiers() {
     awk 'function matches(name, pattern) {
             return pattern ~ /\*$/ ? substr(name, 1, length(pattern) - 1) "*" == pattern : name == pattern
         }
-        NR == FNR { group_of[$2] = $1; next }
+        NR == FNR { row[$3] = $1 " " $2; next }
         {
             best = ""
-            for (pattern in group_of) {
-                # The catch-all is for tests. A new part needs a line of its own.
-                if (pattern == "*" && $1 ~ /^part:/) continue
+            for (pattern in row) {
                 if (best != $1 && matches($1, pattern) && (pattern == $1 || length(pattern) > length(best))) best = pattern
             }
-            print $1, (best == "" ? "- -" : group_of[best] " " best)
+            print $1, row[best], best
         }' <(table tests) -
 }
 
-# in_group GROUP: reads names, and prints those of that group.
-in_group() { assign_groups | awk -v group="$1" '$2 == group { print $1 }'; }
-
-# parts_of GROUP: prints the parts of a group, as scripts/test takes them.
-parts_of() { list_parts | in_group "$1" | sed 's/^part://'; }
-
-# Prints a line for each shard: NUMBER GROUP TURN DESCRIPTION. The turns of a group count from 0.
-list_shards() {
-    local group shards description first number
-    while read -r group shards _ _ description; do
-        [ "$shards" != test ] || continue
-        first=${shards%-*}
-        for ((number = first; number <= ${shards#*-}; number++)); do
-            echo "$number $group $((number - first)) $description"
-        done
-    done < <(table groups)
+# tests_of TIER [PART_OF_A_NAME...]: prints the tests of a tier, or those of them that have one of
+# these texts in their names.
+tests_of() {
+    local texts=("${@:2}")
+    list_tests | assign_tiers | awk -v tier="$1" '$2 == tier { print $1 }' |
+        { grep --fixed-strings --file <(printf '%s\n' "${texts[@]}") || true; }
 }

@@ -1,5 +1,5 @@
 //! Damaged logs and databases: what can be saved is saved, and the claim of completeness is never
-//! wrong. `ETCDHA_SOAK` tries many more random cases; `PROPTEST_RNG_SEED` chooses them.
+//! wrong. `ETCDHA_RANDOM_SEARCH` tries many more random cases; `PROPTEST_RNG_SEED` chooses them.
 
 use std::env;
 use std::fs::{self, File};
@@ -84,7 +84,7 @@ fn damage_database(disk: &mut Disk, rng: &mut Rng, may_change_value: Option<u8>)
 #[tokio::test]
 async fn after_random_damage_the_claim_of_completeness_is_never_wrong() {
     let seed = env::var("PROPTEST_RNG_SEED").unwrap_or_default();
-    let (fixtures, cases) = env::var_os("ETCDHA_SOAK").map_or((5, 6), |_| (15, 20));
+    let (fixtures, cases) = env::var_os("ETCDHA_RANDOM_SEARCH").map_or((5, 6), |_| (15, 20));
     let (mut rng, mut claims) = (Rng(Sha256::digest(&seed)), [0, 0]);
     for number in 0..fixtures {
         let (size, is_restored) = (number % 5 + 1, number % 2 == 1);

@@ -49,17 +49,10 @@ const FAULT_DURATION: Duration = Duration::from_millis(500);
 /// The host that can run an apiserver.
 pub(super) const MASTER: &str = "m5";
 
-/// The turn that `scripts/soak` asks for.
-pub(super) fn turn() -> Option<usize> {
-    let turn = std::env::var("ETCDHA_MATRIX_TURN").ok()?;
-    Some(turn.parse().unwrap())
-}
-
 impl Fault {
-    /// A step's fault depends on its text and on `ETCDHA_MATRIX_TURN`: the turns 0 to 4 give every
+    /// A step's fault depends on its text and on the turn. The turns 0 to 4 give every
     /// step every fault.
-    fn of(line: &str, step: &str) -> Fault {
-        let turn = turn().unwrap_or(0);
+    fn of(line: &str, step: &str, turn: usize) -> Fault {
         // IDs differ from run to run. They are in parentheses, or at the end of the old data's
         // name.
         let step = step.split("before-").next().unwrap();
@@ -75,6 +68,7 @@ impl Fault {
 }
 
 pub(super) struct Fixture {
+    turn: usize,
     pub(super) cluster: Cluster,
     pub(super) writer: Writer,
     registers: Registers,
@@ -86,7 +80,7 @@ pub(super) struct Fixture {
 
 impl Fixture {
     /// The first `members` hosts vote. The restart of m1 is left to the next growth.
-    pub(super) async fn new(members: usize) -> Fixture {
+    pub(super) async fn new(members: usize, turn: usize) -> Fixture {
         let hosts = ["m1", "m2", "m3", "m4", "m5"].map(|name| {
             let host = HostConfig::named(name).root_disk(900 << 20);
             host.private("/etc/sysctl.d").private("/etc/modules-load.d")
@@ -112,6 +106,7 @@ impl Fixture {
         config.rate = 10;
         let registers = Registers::start(cluster.all_endpoints(), cluster.tls.clone());
         Fixture {
+            turn,
             registers: registers.await.unwrap(),
             watcher: Watcher::start(config.clone()),
             writer: Writer::start(config).await.unwrap(),
@@ -189,7 +184,7 @@ impl Fixture {
             if !seen.insert(step.clone()) {
                 continue;
             }
-            let fault = Fault::of(&line, &step);
+            let fault = Fault::of(&line, &step, self.turn);
             println!("cell: {line} | {step} | {fault:?}");
             let hosts = self.cluster.bed.hosts().iter().map(Host::name);
             let mut named = hosts.filter(|name| step.ends_with(name) && !step.contains("learner"));

@@ -1,8 +1,7 @@
 //! The fault matrix of the membership commands: a fault is injected at each step, and running the
 //! same command again finishes the job.
 //!
-//! One run injects one of five faults into each step. `scripts/soak` runs the five turns that give
-//! every step every fault, and adds the apiserver steps, which take minutes.
+//! One run injects one of five faults into each step. Five turns give every step every fault.
 
 mod apiserver;
 mod fixture;
@@ -33,9 +32,27 @@ fn kill_at(fixture: &Fixture, line: &str, step: &str) {
     run.kill();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn members_join_move_and_are_replaced_whatever_fails() {
-    let mut fixture = Fixture::new(3).await;
+/// Defines a module with both tests for each turn.
+macro_rules! turns {
+    ($($name:ident = $turn:literal),*) => {$(
+        mod $name {
+            #[tokio::test(flavor = "multi_thread")]
+            async fn members_join_move_and_are_replaced_whatever_fails() {
+                super::join_move_and_replace($turn).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn members_leave_and_a_lost_cluster_is_recovered_whatever_fails() {
+                super::leave_and_recover($turn).await;
+            }
+        }
+    )*};
+}
+
+turns!(turn_0 = 0, turn_1 = 1, turn_2 = 2, turn_3 = 3, turn_4 = 4);
+
+async fn join_move_and_replace(turn: usize) {
+    let mut fixture = Fixture::new(3, turn).await;
     let closed =
         fixture
             .cluster
@@ -85,14 +102,11 @@ async fn members_join_move_and_are_replaced_whatever_fails() {
     fixture.run_with_faults("member replace m3", "m3", &["remove member", "promote"]);
     fixture.verify(&ALL).await;
     assert_ne!(fixture.cluster.members()[2]["id"], members[2]["id"]);
-    if fixture::turn().is_some() {
-        apiserver::run(&mut fixture).await;
-    }
+    apiserver::run(&mut fixture).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn members_leave_and_a_lost_cluster_is_recovered_whatever_fails() {
-    let mut fixture = Fixture::new(5).await;
+async fn leave_and_recover(turn: usize) {
+    let mut fixture = Fixture::new(5, turn).await;
     let cluster = &fixture.cluster;
     let lead = |name| cluster.run_expecting(0, &["member", "move-leader", name, "--yes"]);
     cluster.run_expecting(0, &["member", "add", "m1", "--yes"]);

@@ -18,6 +18,7 @@ mod hosts;
 mod invariants;
 mod maintenance;
 mod moves;
+mod named;
 mod operators;
 pub(crate) mod random;
 mod settings;
@@ -46,7 +47,7 @@ fn a_fixed_walk_keeps_the_invariants() {
     }
 }
 
-/// Left to `scripts/soak`. A walk that fails does not stop the others.
+/// Left to `scripts/soak random`. A walk that fails does not stop the others.
 #[test]
 fn random_walks_keep_the_invariants() {
     let Series { walks, jobs } = Series::from_environment();

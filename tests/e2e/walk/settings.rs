@@ -26,6 +26,19 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// The walk that a seed stands for if no variable changes it.
+    pub(super) fn of_seed(seed: u64) -> Self {
+        Self {
+            seed,
+            moves: 10,
+            maintenance: 30,
+            release: match seed % 4 {
+                0 => EtcdRelease::V3_4,
+                _ => EtcdRelease::V3_5,
+            },
+        }
+    }
+
     /// The release as `ETCDHA_WALK_ETCD` names it.
     pub(super) fn release_name(self) -> &'static str {
         name_of(self.release)
@@ -59,14 +72,11 @@ impl Series {
             let found = EtcdRelease::ALL.into_iter().find(|it| name_of(*it) == name);
             found.unwrap_or_else(|| panic!("ETCDHA_WALK_ETCD is {name}, expected 3.4 or 3.5"))
         });
-        let walks = (first..).map(|seed| Settings {
-            seed,
-            moves: positive("ETCDHA_WALK_MOVES", 10),
-            maintenance: variable("ETCDHA_WALK_MAINTENANCE").unwrap_or(30),
-            release: release.unwrap_or(match seed % 4 {
-                0 => EtcdRelease::V3_4,
-                _ => EtcdRelease::V3_5,
-            }),
+        let walks = (first..).map(Settings::of_seed).map(|usual| Settings {
+            seed: usual.seed,
+            moves: positive("ETCDHA_WALK_MOVES", usual.moves),
+            maintenance: variable("ETCDHA_WALK_MAINTENANCE").unwrap_or(usual.maintenance),
+            release: release.unwrap_or(usual.release),
         });
         Series {
             walks: walks.take(positive("ETCDHA_WALK_COUNT", 1)).collect(),

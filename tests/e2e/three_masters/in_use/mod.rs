@@ -14,9 +14,6 @@ use traits::{Expect, Trait};
 use crate::support::{json, seed};
 use crate::walk::random::Random;
 
-/// How many clusters the random test builds. Each takes about six minutes.
-const ROUNDS: usize = 4;
-
 #[test]
 fn all_traits() {
     let traits = Vec::from_iter(
@@ -58,22 +55,21 @@ fn two_workers_become_masters_and_one_leaves_again() {
     );
 }
 
+/// `scripts/soak random` repeats this with other seeds.
 #[test]
 fn random_traits() {
     let seed = seed();
-    for round in 0..ROUNDS {
-        let mut random = Random::for_move(seed, round);
-        let mut is_chosen =
-            |found: &&Trait| random.chance(if found.expect == Expect::Yes { 50 } else { 10 });
-        let traits = Vec::from_iter(traits::ALL.iter().filter(&mut is_chosen));
-        let names = Vec::from_iter(traits.iter().map(|found| found.name));
-        println!("PROPTEST_RNG_SEED={seed}, round {round}: {names:?}");
-        let expected = traits.iter().map(|found| found.expect).max();
-        assert_eq!(
-            play(&Cluster::build(&traits)),
-            expected.unwrap_or(Expect::Yes)
-        );
-    }
+    let mut random = Random::for_move(seed, 0);
+    let mut is_chosen =
+        |found: &&Trait| random.chance(if found.expect == Expect::Yes { 50 } else { 10 });
+    let traits = Vec::from_iter(traits::ALL.iter().filter(&mut is_chosen));
+    let names = Vec::from_iter(traits.iter().map(|found| found.name));
+    println!("PROPTEST_RNG_SEED={seed}: {names:?}");
+    let expected = traits.iter().map(|found| found.expect).max();
+    assert_eq!(
+        play(&Cluster::build(&traits)),
+        expected.unwrap_or(Expect::Yes)
+    );
 }
 
 #[test]
