@@ -1,14 +1,16 @@
 # A TLS etcd cluster in containers on a private network: m1 runs, m2 to m5 wait to join, and etcdha
-# runs in "ops". All of the hosts' files are under ./compose-data, with certificates from `etcdha
-# certs gen`. Each member starts with exactly the arguments of the static pod that etcdha wrote for
-# it.
+# runs in "ops". All of the hosts' files are under ./compose-data, so the cluster comes back after
+# stop, kill or down. Each member starts with exactly the arguments of the static pod that etcdha
+# wrote for it.
 #
-#   scripts/images                 builds the images from Debian packages, without a registry
-#   docker-compose up -d           one member runs, four hosts wait
-#   docker-compose exec ops etcdha member add m2 m3 --yes
-#   docker-compose exec ops etcdha member add m4 m5 --yes
-#   docker-compose exec ops etcdha status
-#   docker-compose down -v         then remove compose-data yourself
+# scripts/compose calls "docker compose" or "docker-compose", whichever works. The first time, it
+# builds the images from this repository and Debian's packages, without a registry.
+#
+#   scripts/compose up -d
+#   scripts/compose exec ops etcdha member add m2 m3 --yes
+#   scripts/compose exec m1 etcdctl put greeting hello
+#   scripts/compose exec ops etcdha status
+#   scripts/compose down -v        then remove compose-data yourself
 #
 # ETCD_IMAGE, ETCDHA_IMAGE   override the images
 # COMPOSE_DATA               overrides ./compose-data
@@ -27,25 +29,35 @@ x-ops: &ops
 
 # A host with only etcd and a kubelet stand-in, which starts etcd from its static pod manifest.
 x-host: &host
-  image: ${ETCD_IMAGE:-quay.io/coreos/etcd:v3.5.16}
+  image: ${ETCD_IMAGE:-etcdha/etcd:3.5}
   entrypoint: [/opt/testbed/testbed, pods, /etc/kubernetes/manifests]
+  environment:
+    ETCDCTL_ENDPOINTS: https://127.0.0.1:2379
+    ETCDCTL_CACERT: /etc/kubernetes/pki/etcd/ca.crt
+    ETCDCTL_CERT: /etc/kubernetes/pki/etcd/healthcheck-client.crt
+    ETCDCTL_KEY: /etc/kubernetes/pki/etcd/healthcheck-client.key
   depends_on:
     manifest: {condition: service_completed_successfully}
 
 services:
   # Creates what kubeadm leaves on the first host: a CA, certificates and one member's static pod.
+  # Each of the two does so only once, because etcdha changes these files later.
   certs:
     <<: *ops
     networks: {etcd: {}}
-    command: [certs, gen, m1, --on, hosts, --yes]
+    entrypoint: [/opt/testbed/testbed, once, /srv/etcdha/.has-certificates]
+    command: [etcdha, certs, gen, m1, --on, hosts, --yes]
 
   manifest:
     <<: *ops
     networks: {etcd: {}}
-    command: [manifest, etcd, m1, --initial-members, m1, --out, /manifests/etcd.yaml]
+    entrypoint: [/opt/testbed/testbed, once, /srv/etcdha/.has-manifest]
+    command: [etcdha, render, static-pod, m1, --initial-members, m1, --out, /manifests/etcd.yaml]
     volumes:
+      - ${COMPOSE_DATA:-./compose-data}:/srv/etcdha
       - ${COMPOSE_DATA:-./compose-data}/hosts/m1/etc/kubernetes/manifests:/manifests
       - ${COMPOSE_CLUSTER_FILE:-./tests/compose/etcdha.yaml}:/etc/etcdha/etcdha.yaml:ro
+      - bed:/opt/testbed:ro
     depends_on:
       certs: {condition: service_completed_successfully}
 

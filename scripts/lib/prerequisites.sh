@@ -13,8 +13,9 @@ missing_prerequisite() {
             echo "micromamba, to get Kubernetes and MinIO: https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html"
         ;;
     docker)
-        if ! command -v docker >/dev/null || ! command -v docker-compose >/dev/null; then
-            echo "docker and docker-compose: apt-get install docker.io docker-compose"
+        # The docker-compose of Ubuntu 24.04 can be installed, but may not start.
+        if ! command -v docker >/dev/null || ! { docker compose version || docker-compose version; } >/dev/null 2>&1; then
+            echo "Docker with Compose: apt-get install docker.io docker-compose, or docker-compose-v2 on Ubuntu"
         elif ! docker version >/dev/null 2>&1; then
             echo "a Docker engine that answers: start it, and let this user use it (docker version)"
         fi

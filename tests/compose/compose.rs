@@ -73,11 +73,9 @@ impl Compose {
     }
 
     fn command(&self) -> Command {
-        let mut command = Command::new("docker-compose");
+        let mut command = Command::new(root().join("scripts/compose"));
         command
-            .arg("--file")
-            .arg(root().join("docker-compose.yml"))
-            .args(["--project-name", &self.project])
+            .env("COMPOSE_PROJECT_NAME", &self.project)
             .env("COMPOSE_DATA", &self.data)
             .env("COMPOSE_NET", &self.net)
             .env("COMPOSE_CLUSTER_FILE", self.data.join("etcdha.yaml"))

@@ -177,4 +177,16 @@ async fn a_cluster_of_3_4_grows_in_containers() {
         .cluster
         .etcdha(0, &["member", "add", "m2", "m3", "--yes"]);
     assert!(again.stdout.contains("Nothing to do"), "{}", again.stdout);
+
+    let cluster = &busy.cluster;
+    cluster.compose(&["exec", "-T", "m1", "etcdctl", "put", "greeting", "hello"]);
+    for ending in ["stop", "kill", "down"] {
+        cluster.compose(&[ending]);
+        cluster.compose(&["up", "-d"]);
+        for name in ALL {
+            cluster.healthy(name).await;
+        }
+        let read = cluster.compose(&["exec", "-T", "m3", "etcdctl", "get", "greeting"]);
+        assert_eq!(read.stdout, "greeting\nhello\n", "after {ending}");
+    }
 }

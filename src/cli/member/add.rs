@@ -308,8 +308,8 @@ pub(super) async fn report(
 
 /// Returns the next step. Behind a control plane endpoint, a stacked apiserver should use only its
 /// local member.
-fn next(spec: &ClusterSpec) -> &'static str {
-    if spec.control_planes().next().is_none() {
+fn next(spec: &etcdha_workflow::Cluster) -> &'static str {
+    if !etcdha_workflow::member::add::has_apiserver(spec) {
         "Next: add the new member to your clients' endpoints, then etcdha status"
     } else if spec.topology == Topology::Stacked && spec.control_plane_endpoint().is_some() {
         "Next: etcdha status; if an apiserver uses other members: etcdha etcd repoint --servers local"

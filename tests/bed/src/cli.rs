@@ -34,6 +34,12 @@ enum Command {
     },
     /// Wait for SIGTERM, as the first process of a container that others enter
     Idle,
+    /// Run a command, unless a marker file says that it has succeeded before
+    Once {
+        marker: PathBuf,
+        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        command: Vec<String>,
+    },
     /// Show the main job: grow a real etcd from one member to three while a writer writes
     Demo(demo::Options),
     /// Benchmark etcdha against kubeadm: one master's etcd joins another's
@@ -95,6 +101,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::Kubelet(options) => kubelet::run(&options),
         Command::Pods { manifests } => kubelet::run_in_place(manifests),
         Command::Idle => kubelet::idle(),
+        Command::Once { marker, command } => crate::exec::run_once(&marker, &command),
         Command::Demo(options) => demo::run(&options),
         Command::BenchJoin(options) => bench::run(&options),
         Command::BenchDoctor(options) => bench::run_doctor(&options),

@@ -86,3 +86,13 @@ pub(crate) fn explain_start(command: &Command, error: io::Error) -> anyhow::Erro
         "start {program}: install it with apt-get install {package} (scripts/fetch does)"
     ))
 }
+
+/// Runs a command with this process's output, unless `marker` exists, and then creates that file.
+pub(crate) fn run_once(marker: &std::path::Path, words: &[String]) -> Result<()> {
+    let Some((program, arguments)) = words.split_first().filter(|_| !marker.exists()) else {
+        return Ok(());
+    };
+    let status = Command::new(program).args(arguments).status()?;
+    anyhow::ensure!(status.success(), "{program} ended with {status}");
+    Ok(std::fs::write(marker, "")?)
+}

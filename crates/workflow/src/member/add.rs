@@ -117,6 +117,17 @@ impl AddSummary {
     }
 }
 
+/// Returns false if every master was seen to have no apiserver, so that none can be repointed.
+pub fn has_apiserver(spec: &Cluster) -> bool {
+    spec.control_planes().any(|master| {
+        let found = crate::apiserver::nodes::find_manifest(&spec.node(master), master, spec);
+        !matches!(
+            found,
+            Ok(etcdha_inventory::apiserver_manifest::FoundManifest::None)
+        )
+    })
+}
+
 /// Returns true if the last run was killed while it restarted a member.
 pub(crate) fn was_restarting(request: &MemberAddRequest) -> bool {
     interrupted_restart(&request.spec, &request.receipts).is_some()
