@@ -17,7 +17,20 @@ const ON_KUBERNETES: &str = "--kubernetes";
 
 fn demo(on: &str) -> Command {
     let etcdha = binary();
-    PROGRAM.command(["demo", on, "--etcdha", etcdha]).unwrap()
+    let arguments = ["demo", on, "--verbose", "--etcdha", etcdha];
+    PROGRAM.command(arguments).unwrap()
+}
+
+#[test]
+fn it_shows_each_command_and_its_result_on_few_lines() {
+    let mut demo = PROGRAM.command(["demo", "--etcdha", binary()]).unwrap();
+    let output = capture(&mut demo).unwrap();
+    let text = output.stdout;
+    assert!(output.status.success(), "{text}{}", output.stderr);
+    assert!(text.lines().count() <= 90, "{text}");
+    let growth = "$ etcdha member add m2 m3 --no-restart --yes\n  Cluster prod: 3 voting members";
+    assert!(text.contains(growth), "{text}");
+    assert!(number(&text, "writes acknowledged") > 10_000, "{text}");
 }
 
 /// Runs the demo to completion, checks its output and formatting, and returns the output.

@@ -124,6 +124,9 @@ impl<B> Fixture<B> {
         let typed = format!("etcdha {args} \\\n    {more}");
         let mut command = self.etcdha_command(&format!("{args} {more}"))?;
         self.run(0, &typed, &mut command).await?;
+        if !self.show.is_verbose {
+            return Ok(());
+        }
         self.show.say("Without its comments the file says:");
         let line = "grep -vE '^ *(#|$)' etcdha.yaml";
         self.shell(line).await
@@ -221,16 +224,22 @@ impl<B> Fixture<B> {
         command
             .current_dir(&self.dir)
             .stdin(Stdio::null())
-            .stderr(std::io::stdout())
             .kill_on_drop(true);
-        let status = command
-            .status()
-            .await
-            .with_context(|| format!("run {typed}"))?;
+        if self.show.is_verbose {
+            command.stderr(std::io::stdout());
+        } else {
+            command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        }
+        let ended = async { command.spawn()?.wait_with_output().await };
+        let output = Output::from(ended.await.with_context(|| format!("run {typed}"))?);
         ensure!(
-            status.code() == Some(code),
-            "{typed} ended with {status}, expected exit status {code}"
+            output.status.code() == Some(code),
+            "{typed} ended with {}, expected exit status {code}\n{}{}",
+            output.status,
+            output.stdout,
+            output.stderr
         );
+        self.show.result(&output.stdout);
         Ok(())
     }
 }

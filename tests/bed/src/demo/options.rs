@@ -18,6 +18,9 @@ pub(crate) struct Options {
     /// Show it on a real Kubernetes: the API survives the loss of each master
     #[arg(long, conflicts_with = "release")]
     pub(crate) kubernetes: bool,
+    /// Show all that the commands print, and the tables of the checks
+    #[arg(long)]
+    pub(crate) verbose: bool,
 }
 
 /// An etcd release by its number.

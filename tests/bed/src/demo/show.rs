@@ -18,6 +18,8 @@ const HEAD: Style = AnsiColor::Cyan.on_default().bold();
 /// Prints the demo. A blank line separates output of different kinds, and appears nowhere else.
 #[derive(Debug, Default)]
 pub(super) struct Show {
+    /// Without it, only headlines, commands and their results are printed.
+    pub(super) is_verbose: bool,
     last: Cell<Option<Kind>>,
     scenes: Cell<usize>,
 }
@@ -41,7 +43,9 @@ impl Show {
 
     /// Prints a line of narration.
     pub(super) fn say(&self, text: impl Display) {
-        self.line(Kind::Text, text);
+        if self.is_verbose {
+            self.line(Kind::Text, text);
+        }
     }
 
     /// Prints a command line; its output follows.
@@ -54,13 +58,36 @@ impl Show {
         self.line(Kind::Command, line);
     }
 
+    /// Prints the line of a command's output that states its result.
+    pub(super) fn result(&self, output: &str) {
+        let starts = [
+            "Cluster ", "Wrote ", "Saved ", "Plan: ", "Nothing ", "VIP ", "✓ ",
+        ];
+        let is_result = |line: &&str| {
+            starts.iter().any(|start| line.starts_with(start)) || line.ends_with("No errors.")
+        };
+        // A change begins with its plan, so the last such line counts.
+        match (output.lines().rfind(is_result), output.lines().count()) {
+            (Some(line), _) => self.line(Kind::Command, format!("  {line}")),
+            (None, 0) => {}
+            (None, _) => self.line(Kind::Command, "  (--verbose shows the output)"),
+        }
+    }
+
     /// Prints a verified result.
     pub(super) fn verified(&self, text: impl Display) {
         self.line(Kind::Verified, format!("{GOOD}✓{GOOD:#} {text}"));
     }
 
-    /// Prints a table without borders.
+    /// Prints a table of details, which only a verbose demo shows.
     pub(super) fn table<const N: usize>(&self, head: [&str; N], rows: &[[String; N]]) {
+        if self.is_verbose {
+            self.summary(head, rows);
+        }
+    }
+
+    /// Prints a table without borders.
+    pub(super) fn summary<const N: usize>(&self, head: [&str; N], rows: &[[String; N]]) {
         let width = |column: usize| {
             let cells = rows.iter().map(|row| row[column].chars().count());
             cells.chain([head[column].len()]).max().unwrap_or(0)
@@ -83,7 +110,7 @@ impl Show {
         if self
             .last
             .replace(Some(kind))
-            .is_some_and(|last| last != kind)
+            .is_some_and(|last| last != kind && (self.is_verbose || kind == Kind::Headline))
         {
             let _ = writeln!(out);
         }

@@ -44,7 +44,7 @@ pub(super) async fn grow(fixture: &mut Fixture) -> Result<()> {
     writer.wait_for(MORE_WRITES, TIMEOUT).await?;
     let report = writer.report();
     fixture.show.verified(format!(
-        "the writer changed to another member; {} writes failed, the longest gap was {}",
+        "the writer changed to another member; failed writes: {}, longest gap: {}",
         report.failed.len(),
         show::duration_text(report.longest_gap)
     ));

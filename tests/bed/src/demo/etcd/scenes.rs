@@ -25,6 +25,7 @@ pub(in crate::demo) async fn run(options: &Options, start: Instant) -> Result<()
     // Before any host is created, so that a missing program is reported immediately.
     let history = History::new(options)?;
     let mut fixture = Fixture::new(&options.etcdha, history)?;
+    fixture.show.is_verbose = options.verbose;
     let fixture = &mut fixture;
     single_member(fixture).await?;
     cluster_file(fixture).await?;

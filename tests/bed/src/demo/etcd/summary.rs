@@ -20,7 +20,7 @@ pub(super) async fn summary(fixture: &mut Fixture, start: Instant) -> Result<()>
         verified.hash,
         show::count(verified.revision)
     );
-    fixture.show.table(
+    fixture.show.summary(
         ["WHAT", "RESULT"],
         &[
             row("writes acknowledged", show::count(acknowledged)),

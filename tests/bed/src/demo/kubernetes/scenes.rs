@@ -21,6 +21,7 @@ pub(in crate::demo) async fn run(options: &Options, start: Instant) -> Result<()
     // Before any host is created, so that a missing program is reported immediately.
     let history = History::new()?;
     let mut fixture = Fixture::with_systemd(&options.etcdha, history)?;
+    fixture.show.is_verbose = options.verbose;
     let fixture = &mut fixture;
     single_master(fixture).await?;
     cluster_file(fixture).await?;

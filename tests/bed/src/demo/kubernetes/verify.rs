@@ -37,6 +37,6 @@ pub(super) async fn verify(fixture: &mut Fixture, start: Instant) -> Result<()> 
         show::count(verified.failed.len()),
     ));
     rows.push(row("time", show::duration_text(start.elapsed())));
-    fixture.show.table(["WHAT", "RESULT"], &rows);
+    fixture.show.summary(["WHAT", "RESULT"], &rows);
     Ok(())
 }
