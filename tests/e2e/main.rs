@@ -19,6 +19,7 @@ mod certs;
 mod cluster;
 mod cluster_recover;
 mod demo;
+mod etcd_only;
 mod etcd_releases;
 mod expiry;
 mod frontend;
