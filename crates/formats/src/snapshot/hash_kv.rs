@@ -29,7 +29,7 @@ impl HashKv {
             revision: requested.unwrap_or(current_revision),
             compact_revision: meta.compacted().unwrap_or(-1),
             current_revision,
-            live_keys: keys.live.as_ref().map(|live| live.count),
+            live_keys: keys.live_keys(),
         }
     }
 }

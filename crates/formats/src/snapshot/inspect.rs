@@ -140,9 +140,9 @@ pub fn inspect<R: ReadAt + Sync>(
         found.add_bucket(image, bucket, &keys)?;
     }
     found.revision = found.meta.current_revision(keys.last);
+    found.live_keys = keys.live_keys().unwrap_or_default();
+    found.history = keys.entries - found.live_keys;
     let live = keys.live.unwrap_or_default();
-    found.live_keys = live.count;
-    found.history = keys.entries - live.count;
     found.add_live(image, bucket, &live, options)?;
     Ok(found)
 }

@@ -61,6 +61,17 @@ pub(super) struct KeyStats {
     pub(super) orphans: Orphans,
     /// True if Kubernetes has encrypted a value, whether or not it is live.
     pub(super) has_encrypted_values: bool,
+    /// True if a restore has bumped the revision. That leaves an entry with an empty value, which a
+    /// server counts as the key "" but never returns.
+    has_bump_entry: bool,
+}
+
+impl KeyStats {
+    /// The number of keys that a client sees, if they were counted.
+    pub(super) fn live_keys(&self) -> Option<u64> {
+        let count = self.live.as_ref()?.count;
+        Some(count.saturating_sub(u64::from(self.has_bump_entry)))
+    }
 }
 
 /// Live keys whose lease is missing, in file order.
@@ -194,6 +205,8 @@ impl<'a> KeyScan<'a> {
                 }
                 section.has_orphans |= self.is_orphan(&change);
             }
+            section.has_bump_entry |=
+                entry.value.is_empty() && !revision.is_tombstone && !self.is_later(revision);
             section.has_encrypted_values |= change.value.starts_with(ENCRYPTED);
             if let Some(recorder) = recorder.as_mut().filter(|_| !self.is_later(revision)) {
                 recorder.record(section.entries, change.key, revision.is_tombstone);
@@ -296,6 +309,8 @@ impl<'a> KeyScan<'a> {
             hash: 0,
             live,
             orphans: Orphans::default(),
+            has_bump_entry: self.added.is_some()
+                || sections.iter().any(|section| section.has_bump_entry),
             has_encrypted_values: sections.iter().any(|section| section.has_encrypted_values),
         };
         // etcd skips nothing where nothing is alive.
@@ -368,6 +383,7 @@ struct Section {
     /// True if a change refers to a missing lease, whether or not its key is live.
     has_orphans: bool,
     has_encrypted_values: bool,
+    has_bump_entry: bool,
     /// The age of the most recent entries, which are in none of the checksums yet.
     age: Age,
 }

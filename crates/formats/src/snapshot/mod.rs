@@ -44,7 +44,7 @@ pub use record::{
     record_path,
 };
 pub use retention::{Reason, Retention};
-pub use small_buckets::{LeasesAndAuth, has_bump_entry, leases_and_auth};
+pub use small_buckets::{LeasesAndAuth, leases_and_auth};
 pub use status::{Status, status};
 pub use stored_cluster::StoredCluster;
 pub use survival::{Survival, survival};

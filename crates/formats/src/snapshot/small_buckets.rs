@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use prost::Message;
 
 use super::error::SnapshotError;
-use super::meta_bucket::find_bucket;
 use crate::datadir::bolt::{Image, ReadAt};
 use crate::datadir::schema::{BucketName, Lease};
 
@@ -72,22 +71,6 @@ impl LeasesAndAuth {
     }
 }
 
-/// Returns true if an earlier restore bumped the revision. That leaves an entry with an empty
-/// value, which a server counts as the key "" but never returns.
-///
-/// # Errors
-/// As [`leases_and_auth`].
-pub fn has_bump_entry<R: ReadAt>(image: &Image<R>) -> Result<bool, SnapshotError> {
-    let buckets = image.buckets()?;
-    let mut entries = image.entries(find_bucket(&buckets, BucketName::Key)?);
-    while let Some(entry) = entries.next()? {
-        if entry.value.is_empty() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs::File;
@@ -107,7 +90,6 @@ mod tests {
         assert_eq!(found.users.len(), 1, "{found:?}");
         assert_eq!(found.roles.len(), 1, "{found:?}");
         assert!(!found.auth_enabled);
-        assert!(!has_bump_entry(&image).unwrap());
     }
 
     #[test]

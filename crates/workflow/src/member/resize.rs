@@ -63,7 +63,7 @@ pub async fn grow(
         return Ok(MemberChange::none("cluster grow", &view, access));
     }
     add.names = names;
-    MemberChange::add(add, access).await
+    MemberChange::add(add, None, access).await
 }
 
 /// Plans the removals after which `voters` members vote. `remove` supplies the options.

@@ -223,6 +223,7 @@ fn complete_request(
         let accepted = &spec.frontend.accept;
         let lacks_code = anonymous == Some("false") && !accepted.contains(&UNAUTHORIZED);
         let defaults = Defaults {
+            release: None,
             accept: (lacks_code && endpoint.is_some())
                 .then(|| [accepted.as_slice(), &[UNAUTHORIZED]].concat()),
             endpoint,

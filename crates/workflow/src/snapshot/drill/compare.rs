@@ -10,8 +10,8 @@ use std::sync::Arc;
 use etcdha_clients::etcd::{ClusterError, Connection};
 use etcdha_formats::snapshot::restore::Image;
 use etcdha_formats::snapshot::{
-    HashKv, LeasesAndAuth, SnapshotError, SnapshotRecord, has_bump_entry, hash_kv,
-    hash_kv_compacted_at, leases_and_auth,
+    HashKv, LeasesAndAuth, SnapshotError, SnapshotRecord, hash_kv, hash_kv_compacted_at,
+    leases_and_auth,
 };
 use etcdha_model::Revision;
 
@@ -99,7 +99,7 @@ pub(super) async fn compare(
     checks.push(hash(connection, file.hash_kv, source).await?);
     checks.extend(record.and_then(|record| at_save(record, file.hash_kv)));
     checks.push(revision(connection, file).await?);
-    checks.push(keys(connection, file.hash_kv, source).await?);
+    checks.push(keys(connection, file.hash_kv).await?);
     let users = connection.user_names().await?;
     checks.push(names("users", &file.counts.users, &users));
     let roles = connection.role_names().await?;
@@ -155,16 +155,9 @@ async fn revision(connection: &Connection, file: &FileFacts) -> Result<Check, Co
     Ok(check)
 }
 
-async fn keys(
-    connection: &Connection,
-    file: HashKv,
-    source: &Source,
-) -> Result<Check, CompareError> {
+async fn keys(connection: &Connection, file: HashKv) -> Result<Check, CompareError> {
     let server = connection.count_at("", Revision(file.revision)).await?;
-    let mut expected = file.live_keys.unwrap_or_default();
-    if expected == server + 1 && with_image(source, has_bump_entry)? {
-        expected -= 1;
-    }
+    let expected = file.live_keys.unwrap_or_default();
     Ok(Check::of("keys", &expected, &server))
 }
 
