@@ -22,6 +22,7 @@ fn fields(directory: &Path) -> BTreeSet<String> {
     for entry in fs::read_dir(directory).unwrap() {
         let text = fs::read_to_string(entry.unwrap().path()).unwrap();
         let (mut holder, mut is_camel, mut renamed) = (String::new(), false, None);
+        let text = text.replace("pub(in crate::cli) ", "pub ");
         for line in text.lines().map(str::trim) {
             let mut words = line.split(['(', ')', ',', ' ']);
             let hides_field = words.any(|word| word == "skip" || word == "skip_serializing");

@@ -32,6 +32,7 @@ mod old_paths;
 mod openssl;
 mod packages;
 mod released;
+mod released_backups;
 mod resume;
 mod root;
 mod secrets;

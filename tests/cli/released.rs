@@ -17,7 +17,8 @@ use serde_json::Value;
 use crate::harness::{Sandbox, expect};
 
 /// The serial number on each release's revocation list.
-const REVOKED: [(&str, &str); 3] = [
+const REVOKED: [(&str, &str); 4] = [
+    ("6e32a43", "2789a2a5a2ea5fa909818596663dbaa76089305d"),
     ("c34993c", "6fc060c5d335d285b0b35eaf9dfc9bb2a898c895"),
     ("cc048fb", "5f3a91c2"),
     ("d891d6d", "3da6e8bdfabe2e7ae2ae9e589e1c3df74b5cea78"),
@@ -69,6 +70,14 @@ fn copy(from: &Path, to: &Path) {
             fs::copy(&path, to.join(name)).unwrap();
         }
     }
+}
+
+/// Returns a sandbox with the files of one release.
+pub(crate) fn with_release(name: &str) -> Sandbox {
+    let sandbox = Sandbox::with_state();
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
+    copy(&releases.join(name), sandbox.path());
+    sandbox
 }
 
 /// Returns true if the command accepts this flag, including hidden flags and aliases.
@@ -133,6 +142,13 @@ fn assert_kept(old: &Value, new: &Value, json_path: &str) {
         (Value::String(old), Value::Number(new)) if json_path.ends_with("Bytes") => {
             let gibibytes: u64 = old.strip_suffix("Gi").unwrap().parse().unwrap();
             assert_eq!(new.as_u64(), Some(gibibytes << 30), "{json_path}");
+        }
+        // A compression is shown with its level.
+        (Value::String(old), Value::String(new)) if json_path.ends_with(".compress") => {
+            assert!(
+                new == old || *new == format!("{old}:3"),
+                "{json_path}: {new}"
+            );
         }
         _ => assert_eq!(old, new, "{json_path}"),
     }
@@ -201,12 +217,35 @@ fn other_cluster_files_of_a_release_load_without_loss() {
     assert!(loaded >= 4);
 }
 
+/// The lines of a list in each release that has it.
+fn listed(file: &str) -> Vec<String> {
+    let texts = releases()
+        .into_iter()
+        .filter_map(|it| fs::read_to_string(it.join(file)).ok());
+    let lines: Vec<_> = texts
+        .flat_map(|text| Vec::from_iter(text.lines().map(str::to_owned)))
+        .collect();
+    assert!(lines.len() > 100, "{file}");
+    lines
+}
+
 #[test]
-fn every_refusal_of_a_release_keeps_its_id() {
-    let ids = include_str!("../released/cc048fb/refusal-ids.txt");
-    assert!(ids.lines().count() > 100);
-    let is_gone = |id: &&str| RefusalId::ALL.iter().all(|known| known.as_str() != *id);
-    assert_eq!(Vec::from_iter(ids.lines().filter(is_gone)), [""; 0]);
+fn every_id_of_a_release_is_kept() {
+    let mut refusals = listed("refusal-ids.txt");
+    refusals.retain(|id| RefusalId::ALL.iter().all(|known| known.as_str() != id));
+    assert_eq!(refusals, [""; 0]);
+
+    // These pages are generated from the code.
+    let reference = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference");
+    let pages = entries(&reference)
+        .into_iter()
+        .filter_map(|it| fs::read_to_string(it).ok());
+    let pages = String::from_iter(pages);
+    let mut others = [listed("finding-ids.txt"), listed("rule-ids.txt")].concat();
+    others.retain(|id| {
+        !pages.contains(&format!("| `{id}` |")) && !pages.contains(&format!("| {id} |"))
+    });
+    assert_eq!(others, [""; 0]);
 }
 
 #[test]
@@ -229,20 +268,35 @@ fn packages_of_a_release_are_accepted() {
 
 #[test]
 fn documents_that_need_no_cluster_keep_the_fields_of_a_release() {
-    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/cc048fb");
-    let sandbox = Sandbox::with_state();
-    copy(&release.join("backups"), sandbox.path());
-    for (command, file) in [
-        ("version", "version.json"),
-        ("snapshot list .", "snapshot-list.json"),
+    let status = "snapshot status backups/released-20261229T181958Z.db";
+    let later_status = "snapshot status backups/released-20270102T123122Z.db";
+    for (release, command, file) in [
+        ("cc048fb", "version", "version.json"),
+        ("cc048fb", "snapshot list backups", "snapshot-list.json"),
+        ("cc048fb", status, "snapshot-status.json"),
+        ("6e32a43", "version", "version.json"),
+        ("6e32a43", "lint", "lint.json"),
+        ("6e32a43", "snapshot list backups", "snapshot-list.json"),
+        ("6e32a43", later_status, "snapshot-status.json"),
         (
-            "snapshot status released-20261229T181958Z.db",
-            "snapshot-status.json",
+            "6e32a43",
+            "snapshot list continuous",
+            "snapshot-list-continuous.json",
+        ),
+        (
+            "6e32a43",
+            "snapshot verify continuous --at 6",
+            "snapshot-verify-at.json",
+        ),
+        (
+            "6e32a43",
+            "snapshot inspect continuous --at 6",
+            "snapshot-inspect-at.json",
         ),
     ] {
-        let run = expect(0, sandbox.run(&format!("{command} -o json")));
+        let run = expect(0, with_release(release).run(&format!("{command} -o json")));
         let document = serde_json::from_str(&run.stdout).unwrap();
-        ensure_keeps_shape(&format!("cc048fb/output/{file}"), &document).unwrap();
+        ensure_keeps_shape(&format!("{release}/output/{file}"), &document).unwrap();
     }
 }
 
@@ -330,4 +384,22 @@ fn a_renamed_flag_keeps_its_variable() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{said}");
     assert!(said.contains("'nowhere' for '--controller"), "{said}");
+}
+
+#[test]
+fn saved_inventories_of_a_release_are_examined() {
+    let sandbox = with_release("6e32a43");
+    let healthy = sandbox.run("doctor --from inventory.json");
+    assert!(matches!(healthy.code, 0 | 5), "{}", healthy.all());
+    assert!(
+        !healthy.stdout.contains("etcd.service is stopped"),
+        "{}",
+        healthy.stdout
+    );
+    let down = expect(5, sandbox.run("doctor --from inventory-member-down.json"));
+    assert!(
+        down.stdout.contains("etcd.service is stopped"),
+        "{}",
+        down.stdout
+    );
 }

@@ -30,17 +30,22 @@ fn documents_and_metrics_keep_the_fields_of_a_release() {
     let hosts = &cluster.hosts;
     cluster.assert_word("first");
     etcdha(hosts, 0, "discover e1");
-    let schedule = "snapshot schedule install --as systemd /var/backups/etcd --yes";
+    let schedule = "snapshot schedule install --as systemd /var/backups/etcd --continuous --yes";
     etcdha(hosts, 0, schedule);
     for (command, file) in DOCUMENTS {
         let arguments: Vec<_> = command.split(' ').chain(["-o", "json"]).collect();
         // The exit code depends on the machine: its disk may be too slow for etcd.
         let output = capture(&mut hosts.etcdha(&arguments)).unwrap();
         assert!(matches!(output.status.code(), Some(0 | 5)), "{output:?}");
-        ensure_keeps_shape(&format!("cc048fb/output/{file}"), &json(&output.stdout)).unwrap();
+        for release in ["cc048fb", "6e32a43"] {
+            ensure_keeps_shape(&format!("{release}/output/{file}"), &json(&output.stdout)).unwrap();
+        }
     }
 
-    let released = series(include_str!("../released/cc048fb/output/exporter.prom"));
+    let mut released = series(include_str!("../released/cc048fb/output/exporter.prom"));
+    released.extend(series(include_str!(
+        "../released/6e32a43/output/exporter.prom"
+    )));
     assert!(released.len() > 10, "{released:?}");
     let served = series(&scrape(hosts));
     let gone: Vec<_> = released.difference(&served).collect();
