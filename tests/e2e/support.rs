@@ -94,7 +94,7 @@ impl Member {
 }
 
 /// Returns the seed for a test's random choices: `PROPTEST_RNG_SEED`, or 1. So a commit gets the
-/// same cases in every run, and `scripts/soak` draws others.
+/// same cases in every run, and `scripts/soak random` draws others.
 pub(crate) fn seed() -> u64 {
     env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap())
 }
