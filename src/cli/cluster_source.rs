@@ -184,6 +184,7 @@ fn read_this_host(session: &Session, needed: ThisHost) -> Result<Option<ClusterS
         &mut reading,
         &Hosts::default(),
         &overrides,
+        None,
     ))?;
     let members = reading.spec.etcd_members().count();
     if members > 1 && needed == ThisHost::OnlyMember {

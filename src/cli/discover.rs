@@ -12,6 +12,7 @@ use etcdha_workflow::discover::{
 };
 use etcdha_workflow::ssh::complete_destinations;
 
+use crate::cli::args::UserArg;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::connect_hosts;
 use crate::cli::error::Outcome;
@@ -50,6 +51,11 @@ pub(super) struct ReadArgs {
     /// Root directory of a host to read; may be repeated [default: /]
     #[arg(long, value_name = "DIR", help_heading = "Target")]
     root: Vec<PathBuf>,
+
+    /// User and password, if etcd's authentication is on. Prefer ETCDHA_USER: process lists show
+    /// arguments
+    #[arg(long, value_name = "NAME:PASSWORD", help_heading = "Target")]
+    user: Option<UserArg>,
 
     /// Leave the workers out of the file
     #[arg(long, help_heading = "Behaviour")]
@@ -97,11 +103,13 @@ pub(super) fn read(
     };
     let (cluster, hosts) = paths_for(&file, &args.cluster, &hosts)?;
     let mut reading = read_hosts(&hosts, &overrides(&cluster)).map_err(host_error)?;
+    let credentials = args.user.as_ref().map(|user| user.0.clone());
     if all_members {
         block_on(add_other_members(
             &mut reading,
             &session.hosts(),
             &overrides(&cluster),
+            credentials.clone(),
         ))?;
     }
     if cluster.pki.ca.pki_ca_key.is_some() {
@@ -136,7 +144,8 @@ pub(super) fn read(
     spec.resolve_paths(&directory);
     let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
     let cluster = Cluster::connect(spec, ssh, hosts.clone());
-    Ok(report_trial(&block_on(try_cluster_file(&cluster))?, output))
+    let trial = block_on(try_cluster_file(&cluster, credentials))?;
+    Ok(report_trial(&trial, output))
 }
 
 fn report_trial(trial: &Trial, output: &Output) -> ExitCode {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterView, MemberInfo, observe_all};
+use etcdha_clients::etcd::{ClusterView, Credentials, MemberInfo, observe_all};
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::probe::resolve;
 use etcdha_host::{Host, Hosts, parallel_map};
@@ -30,8 +30,9 @@ pub async fn add_other_members(
     reading: &mut HostReading,
     hosts: &Hosts,
     overrides: &Overrides,
+    credentials: Option<Credentials>,
 ) -> bool {
-    let listed = match member_list(&reading.spec, hosts).await {
+    let listed = match member_list(&reading.spec, hosts, credentials).await {
         Ok(listed) => Some(listed),
         Err(why) => {
             let stored = stored_members(reading);
@@ -121,19 +122,27 @@ fn read_members(reading: &mut HostReading, hosts: &Hosts, overrides: &Overrides)
     }
 }
 
-async fn member_list(spec: &ClusterSpec, hosts: &Hosts) -> Result<Vec<MemberInfo>, String> {
-    let view = observe_without_flags(&Cluster::new(spec.clone(), hosts.clone())).await?;
+async fn member_list(
+    spec: &ClusterSpec,
+    hosts: &Hosts,
+    credentials: Option<Credentials>,
+) -> Result<Vec<MemberInfo>, String> {
+    let cluster = Cluster::new(spec.clone(), hosts.clone());
+    let view = observe_without_flags(&cluster, credentials).await?;
     let members = view.members.into_iter().filter(|it| !it.is_leftover());
     Ok(members.map(|it| it.info).collect())
 }
 
-/// Asks etcd as a command does that is given nothing but this cluster file.
-pub(super) async fn observe_without_flags(cluster: &Cluster) -> Result<ClusterView, String> {
+/// Asks etcd as a command does that is given nothing but this cluster file and etcd's user.
+pub(super) async fn observe_without_flags(
+    cluster: &Cluster,
+    credentials: Option<Credentials>,
+) -> Result<ClusterView, String> {
     let request = AccessRequest {
         endpoints: Vec::new(),
         cacert: None,
         identity: None,
-        credentials: None,
+        credentials,
         timeout: TIMEOUT,
     };
     let access = cluster_access(request, Some(cluster)).map_err(|error| error.to_string())?;

@@ -1,6 +1,6 @@
 //! Connects to etcd with a cluster file that was just made, to find out whether the file works.
 
-use etcdha_clients::etcd::{MemberView, Rejection};
+use etcdha_clients::etcd::{Credentials, MemberView, Rejection};
 use etcdha_host::parallel_map;
 
 use super::other_members::observe_without_flags;
@@ -21,9 +21,9 @@ pub enum Trial {
     Failed(String),
 }
 
-pub async fn try_cluster_file(cluster: &Cluster) -> Trial {
+pub async fn try_cluster_file(cluster: &Cluster, credentials: Option<Credentials>) -> Trial {
     let about_user = |rejection: &Rejection| rejection.is_about_user();
-    let why = match observe_without_flags(cluster).await {
+    let why = match observe_without_flags(cluster, credentials).await {
         Ok(view) => {
             let mut rejections = view.members.iter().filter_map(MemberView::rejection);
             let answering = view.members.iter().filter(|member| member.status.is_ok());
