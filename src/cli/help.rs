@@ -19,7 +19,20 @@ const FORMER: &str = "Now: ";
 
 /// Returns the word after `help`, unless it is one that clap answers.
 pub(super) fn topic<'a>(argv: &'a [OsString], tree: &Command) -> Option<&'a str> {
-    let [_, help, topic] = argv else { return None };
+    let [_, flags @ .., help, topic] = argv else {
+        return None;
+    };
+    // An alias may put flags such as --accept-new before every command.
+    let is_switch = |word: &OsString| {
+        let name = word.to_str().and_then(|word| word.strip_prefix("--"));
+        let mut switches = tree
+            .get_arguments()
+            .filter(|arg| !arg.get_action().takes_values());
+        name.is_some() && switches.any(|arg| arg.get_long() == name)
+    };
+    if !flags.iter().all(is_switch) {
+        return None;
+    }
     let topic = topic.to_str().filter(|_| help == "help")?;
     let is_for_clap =
         ["help", "--help", "-h"].contains(&topic) || tree.find_subcommand(topic).is_some();
@@ -194,6 +207,17 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn a_switch_may_stand_before_help() {
+        let tree = crate::cli::command::tree();
+        let topic_of = |line: &str| {
+            let argv: Vec<_> = line.split(' ').map(OsString::from).collect();
+            topic(&argv, &tree).map(str::to_owned)
+        };
+        assert_eq!(topic_of("etcdha --accept-new help P017").unwrap(), "P017");
+        assert_eq!(topic_of("etcdha member help add"), None);
     }
 
     #[test]

@@ -198,9 +198,17 @@ impl Report for ClusterRestoreReport<'_> {
             self.old_data(page);
             return;
         };
+        let file = self.request.snapshot.display().to_string();
+        let (source, stored_in) = match &self.moment {
+            Some(moment) => (
+                format!("revision {} of its backup", moment.revision),
+                "backup",
+            ),
+            None => (file, "file"),
+        };
         page.line(format!(
-            "Cluster {name} runs from {}: HashKV {} on {}, as in the file.",
-            sanitize(&self.request.snapshot.display().to_string()),
+            "Cluster {name} runs from {}: HashKV {} on {}, as in the {stored_in}.",
+            sanitize(&source),
             cluster.hash_kv,
             counted(cluster.members.len(), "member")
         ));
