@@ -21,6 +21,7 @@ pub mod lint;
 pub mod maintenance;
 pub mod manifest;
 pub mod member;
+pub mod new_host;
 pub mod node;
 mod observe_error;
 pub mod packages;

@@ -8,7 +8,7 @@ use etcdha_planner::{Options, Planning};
 use zeroize::Zeroizing;
 
 use crate::Cluster;
-use crate::hosts::etcd_host::EtcdProgram;
+use crate::new_host::EtcdProgram;
 
 /// One command's request, and the parameters that all commands have. It dereferences to the request.
 #[derive(Clone, Debug)]

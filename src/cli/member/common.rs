@@ -7,7 +7,7 @@ use clap::Args;
 use etcdha_manifest::lint::all_rules;
 use etcdha_planner::request::{AddRequest, ExistingMembers, RemoveRequest};
 use etcdha_workflow::Cluster;
-use etcdha_workflow::hosts::etcd_host::EtcdProgram;
+use etcdha_workflow::new_host::EtcdProgram;
 use etcdha_workflow::request::{ChangeRequest, MemberAddRequest, MemberRemoveRequest};
 
 use super::remove::RemovalFlags;

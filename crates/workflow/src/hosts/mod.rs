@@ -5,7 +5,6 @@ pub mod ca_location;
 pub(crate) mod cluster;
 pub mod encryption;
 pub mod etcd_access;
-pub mod etcd_host;
 pub(crate) mod etcd_service;
 pub(crate) mod etcd_setup;
 pub mod files;

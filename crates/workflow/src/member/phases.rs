@@ -14,7 +14,7 @@ use etcdha_planner::{Request, commands};
 use super::add::{self, AddSummary};
 use super::expected::Expected;
 use super::{declare, remove, repoint};
-use crate::hosts::etcd_host::EtcdProgram;
+use crate::new_host::EtcdProgram;
 use crate::node::check::NodeCheckError;
 use crate::node::clean::{self, Prepared};
 use crate::request::{ApiserverRequest, MemberAddRequest, MemberRemoveRequest};

@@ -20,8 +20,8 @@ use crate::apply::{ApplyRequest, declare, stage};
 use crate::certs::generate::{self, CertsDestination, CertsRequest, GenError};
 use crate::certs::key_copies;
 use crate::certs::on_host::ExpiryThreshold;
-use crate::hosts::etcd_host::{self, EtcdProgram};
 use crate::hosts::etcd_service;
+use crate::new_host::{self, EtcdProgram};
 use crate::{Cluster, ObserveError};
 
 /// Reads the hosts of an external etcd.
@@ -65,7 +65,7 @@ pub(in crate::apply) fn add_preparations(
     let mut releases = Vec::new();
     for host in hosts {
         let node = spec.node(&host.member);
-        let prepared = etcd_host::observe(&node, service, request.add.program.as_ref())?;
+        let prepared = new_host::observe(&node, service, request.add.program.as_ref())?;
         let release = prepared
             .installs
             .or_else(|| etcd_service::release(&node, &service.binary));

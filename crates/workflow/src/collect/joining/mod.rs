@@ -36,7 +36,8 @@ use crate::certs::names_in_use::own_subject;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::peer_ca;
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
-use crate::hosts::{etcd_host, etcd_service, identity};
+use crate::hosts::{etcd_service, identity};
+use crate::new_host;
 use crate::node::cgroups;
 use crate::request::MemberAddRequest;
 use crate::{Cluster, ObserveError};
@@ -300,7 +301,7 @@ fn service(
         Some(inherited) => inherited.etcd.program().map(PathBuf::from),
         None => Some(service.binary.clone()),
     };
-    let host = etcd_host::observe(&node, service, request.program.as_ref())?;
+    let host = new_host::observe(&node, service, request.program.as_ref())?;
     Ok(Some(JoiningService {
         release: host
             .installs

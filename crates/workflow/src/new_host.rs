@@ -12,8 +12,8 @@ use etcdha_host::{program, stat};
 use etcdha_model::{EtcdVersion, RefusalId, ServiceSpec};
 use etcdha_plan::{Action, AddUser, FileToInstall, InstallFiles};
 
-use super::etcd_service;
-use super::files::operator_node;
+use crate::hosts::etcd_service;
+use crate::hosts::files::operator_node;
 use crate::{ObserveError, Refusal};
 
 /// The etcd that the operator has named for hosts that lack it.
@@ -32,7 +32,7 @@ impl EtcdProgram {
     /// # Errors
     /// It can't be read, or is not an etcd that runs here.
     pub fn open(path: &Path) -> Result<Self, ObserveError> {
-        let path = crate::certs::sign::absolute(path);
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let mut contents = Contents::default();
         let etcd = add(&mut contents, &path)?;
         let Some(release) = etcd_service::release_of(&operator_node(), &path) else {
