@@ -11,6 +11,9 @@ DEBS=$(realpath -m "${ETCDHA_DEBS:-target/debs}")
 # Where scripts/kubernetes links its programs (bin/) and images (images/) for the tests.
 KUBERNETES=$(realpath -ms "${ETCDHA_KUBERNETES:-target/kubernetes}")
 
+# Debian leaves these out of an ordinary user's PATH, but the tests pass that PATH on to root.
+PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
+
 note() { printf '%s: %s\n' "${0##*/}" "$*" >&2; }
 
 die() {

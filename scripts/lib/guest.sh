@@ -45,7 +45,7 @@ guest_kernel() {
 # guest_program ROOT PROGRAM [PATH]: copies a program (to PATH, if given) and its shared libraries.
 guest_program() {
     local root=$1 program file to
-    program=$(PATH=$PATH:/usr/sbin:/sbin command -v "$2") || die "$2 is missing: scripts/fetch guest"
+    program=$(command -v "$2") || die "$2 is missing: scripts/fetch guest"
     to=${3:-$program}
     mkdir -p "$root$(dirname "$to")"
     cp -L "$program" "$root$to"

@@ -53,10 +53,10 @@ ldd libc-bin
 tool_is_here() {
     case $1 in
     /*) [ -e "$1" ] ;;
-    lib:*) PATH=$PATH:/usr/sbin:/sbin ldconfig -p | grep -F "${1#lib:}" >/dev/null ;;
+    lib:*) ldconfig -p | grep -F "${1#lib:}" >/dev/null ;;
     # Debian's python3 has the module venv but not what it needs to make one.
     venv:) command -v python3 >/dev/null && python3 -c 'import venv, ensurepip' 2>/dev/null ;;
-    *) PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null ;;
+    *) command -v "$1" >/dev/null ;;
     esac
 }
 

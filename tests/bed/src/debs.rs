@@ -247,6 +247,6 @@ pub fn require_tool(program: &str, package: &str) -> Result<PathBuf> {
         .find(|candidate| candidate.is_file());
     match found {
         Some(path) => Ok(path),
-        None => bail!("{program} is missing: apt-get install {package} (scripts/fetch does)"),
+        None => bail!("{program} is missing: apt-get install {package}"),
     }
 }

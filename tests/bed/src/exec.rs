@@ -83,7 +83,7 @@ pub(crate) fn explain_start(command: &Command, error: io::Error) -> anyhow::Erro
         _ => return anyhow::Error::new(error).context(format!("start {program}")),
     };
     anyhow::Error::new(error).context(format!(
-        "start {program}: install it with apt-get install {package} (scripts/fetch does)"
+        "start {program}: install it with apt-get install {package}"
     ))
 }
 
