@@ -103,3 +103,13 @@ fn etcdctl_s_variables_are_read_without_a_cluster_file_and_named_beside_one() {
     let fix = "add --endpoints \"$ETCDCTL_ENDPOINTS\" --cacert \"$ETCDCTL_CACERT\"\n";
     assert!(run.stderr.contains(fix), "{}", run.stderr);
 }
+
+#[test]
+fn lint_says_how_to_check_a_file_of_another_host() {
+    let run = expect(2, Sandbox::new().run("lint m2:/etc/etcd/etcd.env"));
+    assert!(
+        run.stderr.contains("run etcdha lint there"),
+        "{}",
+        run.all()
+    );
+}

@@ -7,6 +7,7 @@ pub(super) mod proxies;
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_model::node_path;
 use etcdha_workflow::lint::sort_by_kind;
 use serde::Serialize;
 
@@ -105,6 +106,13 @@ fn exit_code(has_failed: bool) -> ExitCode {
 }
 
 pub(super) fn run(args: &LintArgs, session: &Session, output: &Output) -> Outcome {
+    if let Some(remote) = args.files.iter().find(|path| node_path(path).is_some()) {
+        return Err(
+            CliError::usage(format!("{} is on another host", remote.display())).fix(
+                "run etcdha lint there, or copy the file here; etcdha doctor checks the hosts",
+            ),
+        );
+    }
     let files = sort_by_kind(&args.files).map_err(CliError::from)?;
     let options = &args.options;
     let mut linted = Linted {
