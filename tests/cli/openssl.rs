@@ -38,6 +38,19 @@ pub(crate) fn openssl_ok(sandbox: &Sandbox, args: &str) -> String {
     verdict.text
 }
 
+/// Asks openssl whether a certificate is valid for a name or an address. Releases differ in their
+/// exit status for a mismatch, so this reads the answer.
+pub(crate) fn is_valid_for(sandbox: &Sandbox, cert: &str, name: &str) -> bool {
+    let option = match name.parse::<std::net::IpAddr>() {
+        Ok(_) => "-checkip",
+        Err(_) => "-checkhost",
+    };
+    let said = openssl(sandbox, &format!("x509 -noout {option} {name} -in {cert}")).text;
+    let matches = said.contains("does match");
+    assert!(matches || said.contains("does NOT match"), "{cert}: {said}");
+    matches
+}
+
 /// A minimal configuration for `openssl ca`.
 const MINI_CA: &str = "\
 [ca]

@@ -3,7 +3,7 @@
 use super::leaves::{LAYOUTS, Leaf, assert_pair, ca, field, leaves, verify};
 use crate::cfssl::certinfo;
 use crate::harness::{Sandbox, expect};
-use crate::openssl::openssl_ok;
+use crate::openssl::{is_valid_for, openssl_ok};
 
 /// Dual stack, IPv6 alone, and names for all.
 const MEMBERS: &str =
@@ -122,18 +122,9 @@ fn check_leaf(
     }
     assert_eq!(info["sans"], serde_json::json!(as_cfssl_lists(names)));
     for name in names {
-        let option = match name.parse::<std::net::IpAddr>() {
-            Ok(_) => "-checkip",
-            Err(_) => "-checkhost",
-        };
-        let said = openssl_ok(sandbox, &format!("x509 -noout {option} {name} -in {cert}"));
-        assert!(said.contains("does match"), "{cert}: {said}");
+        assert!(is_valid_for(sandbox, &cert, name), "{cert}: {name}");
     }
-    let said = openssl_ok(
-        sandbox,
-        &format!("x509 -noout -checkip 10.9.9.9 -in {cert}"),
-    );
-    assert!(said.contains("does NOT match"), "{cert}: {said}");
+    assert!(!is_valid_for(sandbox, &cert, "10.9.9.9"), "{cert}");
 }
 
 /// Uses one node per layout, to generate few of the slow keys.

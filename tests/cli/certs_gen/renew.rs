@@ -4,7 +4,7 @@ use std::fs;
 
 use super::leaves::{LAYOUTS, assert_pair, field, leaves, verify};
 use crate::harness::{Run, Sandbox, expect};
-use crate::openssl::openssl_ok;
+use crate::openssl::{is_valid_for, openssl_ok};
 
 /// A cluster of two whose hosts are directories of the sandbox.
 fn cluster(sandbox: &Sandbox, layout: &str, address: &str) {
@@ -77,8 +77,7 @@ fn a_new_address_in_the_cluster_file_is_in_the_renewed_certificate() {
             assert_pair(&sandbox, &cert, &key);
             assert_eq!((sandbox.mode(&cert), sandbox.mode(&key)), (0o644, 0o600));
             for address in ["10.0.0.11", "fd00::11", "10.9.9.11"] {
-                let args = format!("x509 -noout -checkip {address} -in {cert}");
-                let is_in = openssl_ok(&sandbox, &args).contains("does match");
+                let is_in = is_valid_for(&sandbox, &cert, address);
                 assert_eq!(is_in, leaf.is_server, "{cert} {address}");
             }
         }
