@@ -151,9 +151,11 @@ impl Fixture {
         output.stdout
     }
 
-    /// The table as nft lists it, with addresses replaced by host names.
+    /// The table as nft lists it, with addresses replaced by host names. Releases of nft differ in
+    /// where they wrap a list, and in which priorities they name.
     pub(super) fn listed(&self) -> String {
-        let mut text = self.nft("list table inet etcdha");
+        let listed = self.nft("--numeric-priority list table inet etcdha");
+        let mut text = listed.replace(",\n\t\t\t     ", ", ");
         for name in ["m1", "m2", "m3"] {
             text = text.replace(&self.host(name).address().to_string(), name);
         }
