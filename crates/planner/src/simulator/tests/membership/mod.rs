@@ -273,10 +273,21 @@ fn an_advised_change_of_the_members_is_not_refused_unless_the_advice_says_what_c
     let mut runner = TestRunner::new(ProptestConfig {
         failure_persistence: None,
         max_shrink_iters: 0,
-        ..ProptestConfig::with_cases(150)
+        ..ProptestConfig::with_cases(3000)
     });
+    let expected = BTreeSet::from([
+        FindingId::MemberFault,
+        FindingId::Learner,
+        FindingId::CouldBootstrap,
+        FindingId::MemberNotListed,
+    ]);
     let planned = RefCell::new(BTreeSet::new());
+    let tried = std::cell::Cell::new(0);
     let result = runner.run(&cases(), |(members, _)| {
+        // With some seeds, 150 cases lack a learner. The further cases are only for those.
+        if tried.replace(tried.get() + 1) >= 150 && expected.is_subset(&planned.borrow()) {
+            return Ok(());
+        }
         let mut inventory = inventory_of(&members, None);
         // A member that is down has lost its data, and one host of the cluster file has not joined.
         for (member, host) in members
@@ -325,15 +336,6 @@ fn an_advised_change_of_the_members_is_not_refused_unless_the_advice_says_what_c
         Ok(())
     });
     result.unwrap();
-    let expected = [
-        FindingId::MemberFault,
-        FindingId::Learner,
-        FindingId::CouldBootstrap,
-        FindingId::MemberNotListed,
-    ];
     let planned = planned.into_inner();
-    assert!(
-        expected.iter().all(|id| planned.contains(id)),
-        "{planned:?}"
-    );
+    assert!(expected.is_subset(&planned), "{planned:?}");
 }
