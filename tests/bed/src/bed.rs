@@ -4,6 +4,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::hash::Hash;
 use std::path::{Path, PathBuf};
 use std::thread;
 
@@ -13,6 +14,7 @@ use crate::host::{Host, HostConfig};
 use crate::net::Names;
 use crate::program::Program;
 use crate::registry::{Slot, sweep};
+use crate::saved_disks::SavedDisks;
 
 /// Number of lines of each log that a failing test prints.
 const LOG_TAIL: usize = 25;
@@ -70,7 +72,39 @@ impl Bed {
     /// The process is not root, a tool is missing, or a system call fails.
     pub fn new(config: BedConfig) -> Result<Bed> {
         sweep()?;
-        let slot = Slot::take()?;
+        Bed::start(config, Slot::take()?, None)
+    }
+
+    /// Like [`Bed::new`], but the first `count` hosts boot from the disks that `set_up` has left on
+    /// them in an earlier bed. `recipe` must differ whenever `set_up` would leave something else.
+    ///
+    /// If there are no such disks, `set_up` runs now, and those hosts then lose their power and boot
+    /// again. So a test starts from the same state in both cases.
+    ///
+    /// # Errors
+    /// As [`Bed::new`], or `set_up` fails, or one of those hosts has no systemd.
+    pub fn from_saved_disks(
+        config: BedConfig,
+        count: usize,
+        recipe: impl Hash,
+        set_up: impl FnOnce(&[Host]) -> Result<()>,
+    ) -> Result<Bed> {
+        sweep()?;
+        let slot = Slot::take_for_saved_disks()?;
+        let saved = config.hosts.get(..count).context("too few hosts")?;
+        let disks = SavedDisks::find(slot.number(), saved, recipe)?;
+        let bed = Bed::start(config, slot, Some(&disks))?;
+        if !disks.exist() {
+            let hosts = &bed.hosts[..count];
+            set_up(hosts).inspect_err(|_| bed.print_logs())?;
+            hosts.iter().for_each(Host::kill_all);
+            disks.save(hosts)?;
+            start_all(hosts)?;
+        }
+        Ok(bed)
+    }
+
+    fn start(config: BedConfig, slot: Slot, disks: Option<&SavedDisks>) -> Result<Bed> {
         let names = Names::of(slot.number());
         // From here on, a failure drops `bed`, which removes everything created so far.
         let mut bed = Bed {
@@ -80,16 +114,21 @@ impl Bed {
         names.make_switch()?;
         for (index, host) in config.hosts.into_iter().enumerate() {
             let index = u8::try_from(index).context("a bed has 200 hosts at most")?;
-            let name = host.name.clone();
-            let host = Host::make(host, index, names, &bed.slot.data(), config.program.clone())
-                .with_context(|| format!("make host {name}"))?;
-            bed.hosts.push(host);
+            let (name, program) = (host.name.clone(), config.program.clone());
+            let disk = disks.and_then(|disks| disks.of(&name));
+            let host = Host::make(
+                host,
+                index,
+                names,
+                &bed.slot.data(),
+                program,
+                disk.as_deref(),
+            );
+            bed.hosts
+                .push(host.with_context(|| format!("make host {name}"))?);
         }
         bed.write_hosts_files()?;
-        for host in &bed.hosts {
-            host.launch()?;
-        }
-        bed.hosts.iter().try_for_each(Host::wait_booted)?;
+        start_all(&bed.hosts)?;
         Ok(bed)
     }
 
@@ -171,6 +210,12 @@ impl Drop for Bed {
             eprintln!("the test bed left something behind: {error:#}");
         }
     }
+}
+
+/// Boots hosts side by side.
+fn start_all(hosts: &[Host]) -> Result<()> {
+    hosts.iter().try_for_each(Host::launch)?;
+    hosts.iter().try_for_each(Host::wait_booted)
 }
 
 fn file_stem(path: &Path) -> String {

@@ -37,6 +37,7 @@ mod proc;
 mod program;
 mod registers;
 mod registry;
+mod saved_disks;
 mod syscall_kill;
 pub mod verify;
 pub mod wait;

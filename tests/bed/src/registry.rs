@@ -43,13 +43,23 @@ pub(crate) struct Slot {
 impl Slot {
     /// Takes a free slot and sweeps what its last owner left.
     pub(crate) fn take() -> Result<Slot> {
+        // Slot 0 is skipped so that no bed gets the all-zero subnet.
+        Slot::take_first(1..=SLOTS)
+    }
+
+    /// Takes a slot for a bed with saved disks. Those belong to one slot, so these beds count from the
+    /// other end: they then keep to a few slots, however many other beds come and go.
+    pub(crate) fn take_for_saved_disks() -> Result<Slot> {
+        Slot::take_first((1..=SLOTS).rev())
+    }
+
+    fn take_first(numbers: impl Iterator<Item = u8>) -> Result<Slot> {
         if !rustix::process::geteuid().is_root() {
             bail!(
                 "test hosts are made of namespaces and mounts, which only root may make: run this as root"
             );
         }
-        // Slot 0 is skipped so that no bed gets the all-zero subnet.
-        for number in 1..=SLOTS {
+        for number in numbers {
             if let Some(slot) = Slot::try_take(number)? {
                 slot.sweep()
                     .with_context(|| format!("sweep what a killed run left in slot {number}"))?;

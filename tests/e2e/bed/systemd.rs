@@ -1,7 +1,9 @@
 //! Hosts that boot systemd.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs;
+use std::time::SystemTime;
 
 use etcdha_testbed::{Bed, BedConfig, HostConfig, wait};
 
@@ -43,4 +45,32 @@ fn an_enabled_unit_starts_at_every_boot_and_stops_only_at_an_orderly_shutdown() 
         .run(&["systemctl", "is-system-running", "--wait"])
         .unwrap();
     assert_eq!(state.stdout.trim(), "running");
+}
+
+#[test]
+fn a_later_bed_boots_from_the_saved_disks_without_what_an_earlier_one_has_written() {
+    let (recipe, setups) = (SystemTime::now(), Cell::new(0));
+    let mut slots = BTreeSet::new();
+    // Disks belong to a slot, and another test may take the last bed's.
+    loop {
+        let hosts = ["h1", "h2"].map(HostConfig::workstation).into_iter();
+        let config = hosts.fold(BedConfig::new(PROGRAM), BedConfig::host);
+        let bed = Bed::from_saved_disks(config, 1, recipe, |hosts| {
+            setups.set(setups.get() + 1);
+            let script = "echo saved | tee /root/a >/var/lib/b; rm /usr/bin/yes";
+            hosts[0].check(&["sh", "-ec", script]).map(drop)
+        })
+        .unwrap();
+        let (saved, new) = (bed.host("h1"), bed.host("h2"));
+        let read = saved.check(&["cat", "/root/a", "/var/lib/b"]).unwrap();
+        assert_eq!(read.stdout, "saved\nsaved\n");
+        assert!(!saved.path("/usr/bin/yes").exists() && new.path("/usr/bin/yes").exists());
+        for file in ["/root/a", "/var/lib/b"] {
+            saved.write(file, "changed").unwrap();
+        }
+        if !slots.insert(bed.slot()) {
+            break;
+        }
+    }
+    assert_eq!(setups.get(), slots.len());
 }

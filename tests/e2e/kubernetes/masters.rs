@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 pub(crate) use etcdha_testbed::kubernetes::ETCD;
-use etcdha_testbed::kubernetes::{JoinCommand, Kubectl, Kubernetes, kubeadm_init};
+use etcdha_testbed::kubernetes::{JoinCommand, Kubectl, Kubernetes, StockCluster, kubeadm_init};
 use etcdha_testbed::{
     Bed, BedConfig, Binaries, Daemon, Host, HostConfig, Operator, Output, capture, wait,
 };
@@ -33,39 +33,43 @@ impl Masters {
     /// Hosts with systemd on which nothing is set up yet, and the operator's machine `op`.
     pub(crate) fn booted(hosts: BedConfig) -> Masters {
         let bed = Bed::new(hosts.host(HostConfig::workstation("op"))).unwrap();
+        Self::with_operator(bed, None)
+    }
+
+    /// The first hosts are the masters and then the workers of a stock cluster, from saved disks.
+    fn started(names: &[&str], masters: usize, workers: usize) -> Masters {
+        let cluster = StockCluster {
+            masters,
+            workers,
+            has_endpoint: names.len() > 1,
+        };
+        let hosts = BedConfig::new(PROGRAM).systemd_hosts(names);
+        let hosts = hosts.host(HostConfig::workstation("op"));
+        let (bed, join) = cluster.start(hosts).unwrap();
+        Self::with_operator(bed, Some(join))
+    }
+
+    fn with_operator(bed: Bed, join: Option<JoinCommand>) -> Masters {
         let operator = Operator::new(&bed, "op", Path::new(binary())).unwrap();
         let (_, nodes) = bed.hosts().split_last().unwrap();
         operator::preinstall_binary(nodes);
         Masters {
             bed,
             operator,
-            join: None,
+            join,
         }
     }
 
     /// A plain `kubeadm init` on `m1`; the other hosts wait. There is no cluster file yet.
     pub(crate) fn initialized(names: &[&str]) -> Masters {
-        let mut masters = Self::booted(BedConfig::new(PROGRAM).systemd_hosts(names));
-        // kubeadm accepts no second master without an endpoint.
-        let endpoint = format!(
-            "controlPlaneEndpoint: {}:6443",
-            masters.host("m1").address()
-        );
-        masters.init(if names.len() > 1 { &endpoint } else { "" });
-        masters
+        Self::started(names, 1, 0)
     }
 
     /// Masters from a plain `kubeadm init` and `kubeadm join --control-plane`, and their cluster
     /// file.
     pub(crate) fn stock(names: &[&str]) -> Masters {
-        let masters = Self::initialized(names);
-        for name in &names[1..] {
-            masters.join().master(masters.host(name)).unwrap();
-        }
+        let masters = Self::started(names, names.len(), 0);
         masters.declare_stacked(names);
-        for name in names {
-            masters.kubectl(name).wait_ready(READY).unwrap();
-        }
         masters
     }
 
@@ -93,9 +97,7 @@ impl Masters {
     /// `m1` is a single master, and the other hosts are its workers. The cluster file names all as
     /// members.
     pub(crate) fn single<const N: usize>(names: [&str; N]) -> Masters {
-        let masters = Self::initialized(&names);
-        let workers = names.map(|name| masters.host(name));
-        masters.join().workers(&workers[1..]).unwrap();
+        let masters = Self::started(&names, 1, N - 1);
         masters.declare_stacked(&names);
         masters
     }

@@ -15,7 +15,7 @@ const PRIVATE_DIRECTORIES: [&str; 6] = [
 ];
 
 /// Configuration of a host.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Hash)]
 pub struct HostConfig {
     pub(crate) name: String,
     /// Mount point below the root, and size in bytes, of the host's own disk.

@@ -52,11 +52,12 @@ impl Host {
         names: Names,
         data: &Path,
         program: Program,
+        saved_disk: Option<&Path>,
     ) -> Result<Host> {
         let dir = data.join(&config.name);
         let root = dir.join("root");
         if config.has_systemd {
-            systemd::mount_disk(&dir)?;
+            systemd::mount_disk(&dir, saved_disk)?;
         }
         if let Some((mount_point, bytes)) = config.disk {
             fs::create_dir_all(root.join(mount_point)).context("make the disk's directory")?;
@@ -86,7 +87,7 @@ impl Host {
             program,
             state: Mutex::default(),
         };
-        if host.has_systemd() {
+        if host.has_systemd() && saved_disk.is_none() {
             host.personalize()?;
         }
         Ok(host)

@@ -24,13 +24,19 @@ use crate::{proc, wait};
 const BOOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/systemd/boot");
 /// A boot takes a second or two, and the orderly shutdown of a master a minute.
 const DEADLINE: Duration = Duration::from_secs(240);
+/// The directories with all that a host has written.
+const WRITABLE: [&str; 2] = ["upper", "var"];
 /// The search path of root's commands.
 pub(super) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Mounts a new disk at `dir/root`.
-pub(super) fn mount_disk(dir: &Path) -> Result<()> {
+/// Mounts a new disk at `dir/root`, or a copy of one that [`Host::copy_disk`] has saved.
+pub(super) fn mount_disk(dir: &Path, saved: Option<&Path>) -> Result<()> {
     let image = Kubernetes::find().host_image()?;
     let [root, upper, work, var] = ["root", "upper", "work", "var"].map(|name| dir.join(name));
+    match saved {
+        Some(saved) => copy_into(dir, &WRITABLE.map(|part| saved.join(part)))?,
+        None => copy_into(dir, &[image.join("var")])?,
+    }
     for path in [&root, &upper, &work] {
         fs::create_dir_all(path).with_context(|| format!("create {}", path.display()))?;
     }
@@ -42,13 +48,16 @@ pub(super) fn mount_disk(dir: &Path) -> Result<()> {
     ))?;
     mount("overlay", &root, "overlay", MountFlags::empty(), &*options)
         .with_context(|| format!("mount an overlay on {}", root.display()))?;
-    exec::run(
-        Command::new("cp")
-            .arg("-a")
-            .arg(image.join("var"))
-            .arg(&var),
-    )?;
     mount_bind(&var, root.join("var")).context("mount the host's /var")
+}
+
+/// Copies directories with their owners, and with the marks by which an overlay hides files.
+fn copy_into(target: &Path, directories: &[PathBuf]) -> Result<()> {
+    fs::create_dir_all(target).with_context(|| format!("create {}", target.display()))?;
+    let mut copy = Command::new("cp");
+    // Most of etcd's log and of the journal is space that they have only reserved.
+    copy.args(["--archive", "--sparse=always"]);
+    exec::run(copy.args(directories).arg(target)).map(drop)
 }
 
 impl Host {
@@ -56,6 +65,13 @@ impl Host {
     /// [`HostConfig::systemd`](super::HostConfig::systemd).
     pub fn has_systemd(&self) -> bool {
         self.config.has_systemd
+    }
+
+    /// Copies all that the host has written to its disk into a directory.
+    pub(crate) fn copy_disk(&self, target: &Path) -> Result<()> {
+        ensure!(self.has_systemd(), "{} has no disk", self.name());
+        ensure!(!self.is_up(), "{} is writing to its disk", self.name());
+        copy_into(target, &WRITABLE.map(|part| self.dir.join(part)))
     }
 
     /// Writes what an installer would: the host's identity, and its pod network.

@@ -67,6 +67,15 @@ pub fn kubeadm_init(host: &Host, settings: &str) -> Result<JoinCommand> {
 }
 
 impl JoinCommand {
+    /// Gets a new token from a master, and uploads the certificates again.
+    pub(super) fn issue(master: &Host) -> Result<JoinCommand> {
+        let upload = ["kubeadm", "init", "phase", "upload-certs", "--upload-certs"];
+        let key = master.check(&[&upload[..], &["--config", KUBEADM_CONFIG]].concat())?;
+        let token = master.check(&["kubeadm", "token", "create", "--print-join-command"])?;
+        let printed = key.stdout + &token.stdout;
+        JoinCommand::parse(&printed).with_context(|| format!("no join command in:\n{printed}"))
+    }
+
     fn parse(printed: &str) -> Option<JoinCommand> {
         let (_, key) = printed.split_once("Using certificate key:")?;
         // The last one is for workers.

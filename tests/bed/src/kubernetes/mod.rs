@@ -17,6 +17,8 @@
 //! # }
 //! ```
 //!
+//! [`StockCluster`] does that only once, and starts later beds from the saved disks.
+//!
 //! On a host without systemd, [`Host::start_kubernetes`](crate::Host::start_kubernetes) runs
 //! containerd and a kubelet that [`Host::status`](crate::Host::status) can query, to compare it
 //! with the stand-in. [`Kubeadm`] runs single phases of kubeadm there, for the files that they
@@ -36,6 +38,7 @@ mod kubelet;
 mod pods;
 mod programs;
 mod sample_objects;
+mod saved_cluster;
 
 pub use api::Api;
 pub use clients::{ApiClients, ApiVerification};
@@ -53,6 +56,7 @@ pub(crate) use kubelet::{
 pub(crate) use pods::{running, status};
 pub use programs::{Kubernetes, Version};
 pub use sample_objects::{create_sample_objects, verify_sample_objects};
+pub use saved_cluster::StockCluster;
 
 use crate::debs::EtcdRelease;
 
