@@ -153,7 +153,7 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
         Command::Apply(args) => apply::run(&args, session, output),
         Command::Bundle(args) => bundle::run(&args, session, output),
         Command::Certs(args) => certs::run(&args, session, output),
-        Command::Completions(args) => completions::run(&args, output),
+        Command::Completions(args) => completions::run(&args, session, output),
         Command::Config(args) => config::run(&args, session, output),
         Command::Discover(args) => discover::run(&args, session, output),
         Command::Doctor(args) => doctor::run(&args, session, output),

@@ -1,14 +1,28 @@
 //! `etcdha completions`.
 
+use std::path::Path;
+
+use clap::builder::PossibleValuesParser;
 use clap::{Arg, Args, Command};
 use clap_complete::Shell;
+use etcdha_planner::findings::FindingId;
+use etcdha_workflow::config::file::load_cluster_file;
 
 use super::command::tree;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
+use super::help;
 use super::output::Output;
+use super::session::Session;
+
+/// The generator knows only fixed values. It is given this one for every node, and [`LIST_NODES`] then
+/// takes its place in the script.
+const ANY_NODE: &str = "ETCDHA_NODES";
+const LIST_NODES: &str = r#"$("$1" completions bash -- "${COMP_WORDS[@]}" 2>/dev/null)"#;
 
 /// Print the completion script of a shell
+///
+/// In bash it also completes the ids after `etcdha help`, and the nodes of the cluster file.
 ///
 /// Example:
 ///   $ etcdha completions bash > /etc/bash_completion.d/etcdha
@@ -17,20 +31,73 @@ use super::output::Output;
 pub(super) struct CompletionsArgs {
     /// The shell to complete for
     shell: Shell,
+
+    /// The command line that bash is completing; the nodes of its cluster file are printed
+    #[arg(last = true, hide = true)]
+    typed: Vec<String>,
 }
 
-pub(super) fn run(args: &CompletionsArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &CompletionsArgs, session: &Session, output: &Output) -> Outcome {
+    let text = if args.typed.is_empty() {
+        script(args.shell)?
+    } else {
+        nodes(named_file(&args.typed).or(session.config.as_deref()))
+    };
+    output.raw(&text)?;
+    Ok(ExitCode::Done)
+}
+
+fn script(shell: Shell) -> Result<String, CliError> {
+    let mut tree = without_hidden(&tree());
+    if shell == Shell::Bash {
+        tree = with_names(with_ids_after_help(tree));
+    }
     let mut script = Vec::new();
-    clap_complete::generate(
-        args.shell,
-        &mut without_hidden(&tree()),
-        "etcdha",
-        &mut script,
-    );
+    clap_complete::generate(shell, &mut tree, "etcdha", &mut script);
     let script = String::from_utf8(script)
         .map_err(|error| CliError::failed("write the completion script").cause(&error))?;
-    output.raw(&script)?;
-    Ok(ExitCode::Done)
+    Ok(script.replace(ANY_NODE, LIST_NODES))
+}
+
+/// Returns the value of `--config` in a command line that is not complete yet.
+fn named_file(words: &[String]) -> Option<&Path> {
+    let is_flag = |word: &&String| matches!(word.as_str(), "--config" | "-c" | "-f");
+    let mut rest = words.iter().skip_while(|word| !is_flag(word)).skip(1);
+    // bash makes three words of --config=FILE.
+    rest.find(|word| *word != "=").map(Path::new)
+}
+
+/// Returns the names of the nodes, and nothing if the file is missing or invalid.
+fn nodes(file: Option<&Path>) -> String {
+    let Ok(Some(file)) = load_cluster_file(file) else {
+        return String::new();
+    };
+    let members = file.checked.spec.members.iter();
+    members.map(|it| format!("{}\n", it.name)).collect()
+}
+
+/// Replaces clap's own `help`, which offers only commands.
+fn with_ids_after_help(tree: Command) -> Command {
+    fn names_of(command: &Command) -> Command {
+        Command::new(command.get_name().to_owned())
+            .subcommands(command.get_subcommands().map(names_of))
+    }
+    let ids = Arg::new("id").value_parser(PossibleValuesParser::new(help::ids()));
+    let help = names_of(&tree).name("help").arg(ids);
+    tree.disable_help_subcommand(true).subcommand(help)
+}
+
+/// Gives values to the arguments that take a node or a finding's id.
+fn with_names(command: Command) -> Command {
+    let with_values = |arg: Arg| match arg.get_value_names() {
+        Some([name]) if name == "NODE" => arg.value_parser([ANY_NODE]),
+        Some([name]) if name == "ID" => {
+            let ids = FindingId::all().map(FindingId::as_str);
+            arg.value_parser(PossibleValuesParser::new(ids))
+        }
+        _ => arg,
+    };
+    command.mut_args(with_values).mut_subcommands(with_names)
 }
 
 /// Returns the tree without hidden commands and flags, which the scripts would otherwise offer.
@@ -59,7 +126,9 @@ fn without_rules(flag: &Arg) -> Arg {
         plain = plain.long(long.to_owned());
     }
     if flag.get_action().takes_values() {
-        plain = plain.value_parser(flag.get_value_parser().clone());
+        plain = plain
+            .value_parser(flag.get_value_parser().clone())
+            .value_names(flag.get_value_names().unwrap_or_default().to_vec());
     }
     plain
 }

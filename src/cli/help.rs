@@ -2,6 +2,7 @@
 //!
 //! An id is looked up in the tables of the reference, so that the help and the manual agree.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
@@ -100,9 +101,9 @@ fn list_commands(parent: &Command, path: &str, found: &mut Vec<(String, String)>
     }
 }
 
-/// Returns every explanation of an id. A refusal and a finding may share one.
-fn explanations(id: &str) -> String {
-    let pages = [
+/// Returns the pages of the reference that explain ids, each with what its ids stand for.
+fn pages() -> [(&'static str, String); 7] {
+    [
         (
             "a refusal: etcdha has checked first, and has changed nothing",
             REFUSALS.to_owned(),
@@ -128,7 +129,23 @@ fn explanations(id: &str) -> String {
             "a rule of etcdha lint for load balancers",
             etcdha_manifest::frontend::lint::document(),
         ),
-    ];
+    ]
+}
+
+/// Returns every id that has an explanation.
+pub(super) fn ids() -> BTreeSet<String> {
+    let pages = pages();
+    let lines = pages.iter().flat_map(|(_, page)| page.lines());
+    let first_cells = lines.filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
+    let ids = first_cells.map(|cell| cell.trim_matches('`'));
+    ids.filter(|id| *id != "Id" && !id.contains(' '))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns every explanation of an id. A refusal and a finding may share one.
+fn explanations(id: &str) -> String {
+    let pages = pages();
     let id = id.trim_matches(['[', ']', ':']);
     let found = pages
         .iter()

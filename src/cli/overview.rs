@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 
-use clap::Command;
+use clap::{Arg, Command};
 
 use super::cluster_args::HEADING;
 
@@ -29,6 +29,18 @@ const GROUPS: [(&str, &[&str]); 6] = [
 /// Commands about etcdha itself, which share one line.
 const OTHERS: [&str; 3] = ["completions", "man", "version"];
 
+/// The global flags that say how hosts are reached.
+const HOST_FLAGS: [&str; 3] = ["accept-new", "member-root", "ssh-timeout"];
+
+/// The commands that never reach a host.
+const WITHOUT_HOSTS: [&str; 5] = [
+    "completions",
+    "config schema",
+    "man",
+    "snapshot keygen",
+    "version",
+];
+
 const FOOTER: &str = "\
 Run 'etcdha help COMMAND' for its flags, and 'etcdha help ID' for a refusal or a finding.
 Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused, 4 partly applied, 5 a check found problems.
@@ -41,7 +53,19 @@ pub(super) fn for_help(root: Command) -> Command {
         groups(&root),
         OTHERS.join(", ")
     );
-    hide_cluster_flags(root.help_template(template), "")
+    let is_for_hosts = |flag: &&Arg| flag.get_long().is_some_and(|it| HOST_FLAGS.contains(&it));
+    let host_flags = Vec::from_iter(root.get_arguments().filter(is_for_hosts).cloned());
+    let root = hide_host_flags(root.help_template(template), "", &host_flags);
+    hide_cluster_flags(root, "")
+}
+
+/// A global flag is accepted by every command. A command's own, hidden copy keeps it out of its help.
+fn hide_host_flags(command: Command, parents: &str, flags: &[Arg]) -> Command {
+    let path = format!("{parents} {}", command.get_name());
+    if WITHOUT_HOSTS.contains(&path.trim_start_matches(" etcdha ")) {
+        return command.args(flags.iter().map(|flag| flag.clone().hide(true)));
+    }
+    command.mut_subcommands(|child| hide_host_flags(child, &path, flags))
 }
 
 /// Many commands accept flags in place of a cluster file, because earlier releases did. The help
@@ -86,6 +110,16 @@ fn about(root: &Command, name: &str) -> Option<String> {
 mod tests {
     use super::*;
     use crate::cli::tree;
+
+    #[test]
+    fn a_command_without_hosts_accepts_the_flags_of_ssh_and_does_not_show_them() {
+        for path in WITHOUT_HOSTS {
+            let line = format!("etcdha --accept-new {path} --ssh-timeout 5s --help");
+            let help = tree().try_get_matches_from(line.split(' ')).unwrap_err();
+            assert_eq!(help.kind(), clap::error::ErrorKind::DisplayHelp, "{path}");
+            assert!(!help.to_string().contains("ssh"), "{help}");
+        }
+    }
 
     #[test]
     fn every_command_is_in_one_group() {

@@ -170,6 +170,32 @@ fn every_shell_gets_its_completions() {
 }
 
 #[test]
+fn bash_completes_nodes_and_ids() {
+    let sandbox = Sandbox::new();
+    assert_eq!(sandbox.run("init --member ab=10.0.0.1").code, 0);
+    assert_eq!(sandbox.run("init --member cd=10.0.0.1 -c b.yaml").code, 0);
+    sandbox.file("script", &sandbox.run("completions bash").stdout);
+    let complete = |line: &str| {
+        let script = r#". ./script
+            COMP_WORDS=("$@") COMP_CWORD=$(($# - 1))
+            _etcdha "$1" "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"
+            echo "${COMPREPLY[@]}""#;
+        let mut bash = assert_cmd::Command::new("bash");
+        bash.args(["-c", script, "bash", env!("CARGO_BIN_EXE_etcdha")])
+            .args(line.split(' '))
+            .current_dir(sandbox.path());
+        String::from_utf8(bash.output().unwrap().stdout).unwrap()
+    };
+    assert_eq!(complete("member replace a"), "ab\n");
+    assert_eq!(complete("member replace ab --with "), "ab\n");
+    assert_eq!(complete("member remove -c b.yaml c"), "cd\n");
+    assert_eq!(complete("member remove -c missing.yaml c"), "\n");
+    assert_eq!(complete("help cluster-liv"), "cluster-lives\n");
+    assert_eq!(complete("help member rep"), "replace\n");
+    assert_eq!(complete("doctor --ignore no-quo"), "no-quorum\n");
+}
+
+#[test]
 fn man_pages_are_written_for_every_command() {
     let sandbox = Sandbox::new();
     let run = sandbox.run("man --dir man1");

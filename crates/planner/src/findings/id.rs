@@ -291,7 +291,8 @@ finding_ids! {
 }
 
 impl FindingId {
-    pub(super) fn all() -> impl Iterator<Item = Self> {
+    /// Returns every id, those of the rules included.
+    pub fn all() -> impl Iterator<Item = Self> {
         let own = Self::TABLE.iter().map(|(id, _)| *id);
         let certificates = CertificateRule::ALL.iter().copied();
         let hosts = HostRule::ALL.iter().copied();
