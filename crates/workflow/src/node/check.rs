@@ -104,7 +104,44 @@ impl SlowProbes {
 /// # Errors
 /// As `observe_hosts`.
 pub fn check(spec: &Cluster, only: &[NodeName]) -> Result<NodeCheckReport, NodeCheckError> {
-    check_with(spec, only, SlowProbes::NamesAndDisk)
+    let mut report = check_with(spec, only, SlowProbes::NamesAndDisk)?;
+    // `apply` and `member add` supply etcd or refuse, so only this report needs these findings.
+    let checked = report.nodes.iter().filter_map(|it| spec.member(&it.name));
+    for found in parallel_map(checked, |member| lack_of_etcd(spec, member)) {
+        report.findings.extend(found?);
+    }
+    Ok(report)
+}
+
+/// Returns what a host lacks to run its member as a service.
+fn lack_of_etcd(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Finding>, FileError> {
+    let (node, service) = (spec.node(member), &spec.etcd.service);
+    if !member.roles.contains(&Role::Etcd) || spec.is_static_pod(member) || node.runs("etcd")? {
+        return Ok(Vec::new());
+    }
+    let finding = |severity, message: String, fix: &str| Finding {
+        rule: Rule::NoEtcd,
+        severity,
+        location: member.name.clone(),
+        message,
+        fix: fix.to_owned(),
+    };
+    let mut findings = Vec::new();
+    if !stat::is_file(node.path(&service.binary))? {
+        let message = format!("there is no {}", service.binary.display());
+        let fix = "install etcd there, or run etcdha apply with --install-etcd FILE";
+        findings.push(finding(Severity::Error, message, fix));
+    }
+    if node.account(&service.user)?.is_none() {
+        let message = format!("there is no user {}, who is to run etcd", service.user);
+        findings.push(if service.manage {
+            finding(Severity::Warning, message, "etcdha apply makes that user")
+        } else {
+            let fix = format!("useradd --system --no-create-home {}", service.user);
+            finding(Severity::Error, message, &fix)
+        });
+    }
+    Ok(findings)
 }
 
 pub(crate) fn check_with(

@@ -41,4 +41,6 @@ etcdha_model::rules! {
     /// containerd and the kubelet use different cgroup drivers. A host that has not joined is
     /// compared with a master. Other runtimes are not checked.
     CgroupDriverDiffers "N017" "cgroup-driver-differs";
+    /// A host where etcd is to run as a service lacks etcd's program or its user.
+    NoEtcd "N018" "no-etcd";
 }
