@@ -29,15 +29,15 @@ pub(crate) fn judge(
     if problems.is_empty() {
         return Some(Ok(()));
     }
+    let declared = inventory.declared.as_ref();
+    let is_etcd_only = declared.is_some_and(|it| it.control_planes().next().is_none());
+    let hosts = if is_etcd_only { "members" } else { "masters" };
     let message = format!(
-        "the last backup of {host} would not survive the loss of all masters: {}",
+        "the last backup of {host} would not survive the loss of all {hosts}: {}",
         problems.join("; ")
     );
     let finding = Finding::new(FindingId::BackupInsufficient, message);
-    let is_declared = inventory
-        .declared
-        .as_ref()
-        .is_some_and(|it| it.backup.is_some());
+    let is_declared = declared.is_some_and(|it| it.backup.is_some());
     let finding = finding.with_fix(advice(host, run, is_on_host, is_declared));
     // Whoever has chosen a recipient and a place off the hosts relies on such a backup.
     Some(Err(if run.files.is_some() && !is_on_host {
