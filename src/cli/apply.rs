@@ -236,7 +236,7 @@ fn request_of_flags(
     let mut request = request(file, &args.etcd, args.wait, session)?;
     request.packages = packages;
     (request.inputs, request.ignored_checks) = (inputs, args.ignore_preflight_errors.clone());
-    request.add.program = args.existing.program()?;
+    request.add.program = args.existing.program.open()?;
     request.add.allow_two = args.allow_two;
     request.add.request = AddRequest {
         allow_two: request.add.allow_two,

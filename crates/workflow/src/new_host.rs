@@ -53,6 +53,10 @@ impl EtcdProgram {
         })
     }
 
+    pub(crate) fn release(&self) -> &EtcdVersion {
+        &self.release
+    }
+
     /// The bytes that the steps send.
     pub(crate) fn contents(&self) -> Arc<Contents> {
         Arc::clone(&self.contents)

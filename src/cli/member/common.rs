@@ -41,7 +41,7 @@ impl CommonArgs {
         wait: Duration,
     ) -> Result<MemberAddRequest, CliError> {
         Ok(ChangeRequest {
-            program: existing.program()?,
+            program: existing.program.open()?,
             ..self.request(spec, wait, existing.request())
         })
     }
@@ -111,13 +111,28 @@ fn lint_rule(text: &str) -> Result<String, String> {
     Ok(rule.id.to_owned())
 }
 
+/// The program for hosts that have no etcd.
+#[derive(Args, Clone, Debug)]
+pub(in crate::cli) struct ProgramArgs {
+    /// Install this etcd on new hosts that lack it, and the etcdctl beside it
+    #[arg(long, value_name = "FILE", help_heading = "Behaviour")]
+    install_etcd: Option<PathBuf>,
+}
+
+impl ProgramArgs {
+    /// Opens the program of `--install-etcd`.
+    pub(in crate::cli) fn open(&self) -> Result<Option<EtcdProgram>, CliError> {
+        let opened = self.install_etcd.as_deref().map(EtcdProgram::open);
+        opened.transpose().map_err(etcd::observe_error)
+    }
+}
+
 /// How adding members treats existing certificates and members. Refusals recommend these flags, so
 /// every command that adds members has them.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct ExistingArgs {
-    /// Install this etcd on new hosts that lack it, and the etcdctl beside it
-    #[arg(long, value_name = "FILE", help_heading = "Behaviour")]
-    install_etcd: Option<PathBuf>,
+    #[command(flatten)]
+    pub(in crate::cli) program: ProgramArgs,
 
     /// Replace certificates on a new host that are not valid for it
     #[arg(long, help_heading = "Behaviour")]
@@ -133,12 +148,6 @@ pub(in crate::cli) struct ExistingArgs {
 }
 
 impl ExistingArgs {
-    /// Opens the program of `--install-etcd`.
-    pub(in crate::cli) fn program(&self) -> Result<Option<EtcdProgram>, CliError> {
-        let opened = self.install_etcd.as_deref().map(EtcdProgram::open);
-        opened.transpose().map_err(etcd::observe_error)
-    }
-
     /// Returns an addition with these options, and without members so far.
     pub(in crate::cli) fn request(&self) -> AddRequest {
         AddRequest {

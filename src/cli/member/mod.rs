@@ -13,7 +13,7 @@ mod update;
 
 use clap::{Args, Subcommand};
 pub(super) use common::change_request;
-pub(super) use common::{CommonArgs, ExistingArgs};
+pub(super) use common::{CommonArgs, ExistingArgs, ProgramArgs};
 pub(super) use remove::clean_hosts;
 pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};
 pub(super) use row::{address, json_member};

@@ -5,8 +5,9 @@
 use std::sync::Arc;
 
 use etcdha_host::node::check::evaluate;
+use etcdha_host::stat;
 use etcdha_inventory::nodes::EtcdHost;
-use etcdha_model::{MemberSpec, counted};
+use etcdha_model::{MemberSpec, NodeName, counted};
 use etcdha_plan::{Context, Events, Plan};
 use etcdha_planner::commands::apply::etcd_changes::postponed;
 use etcdha_planner::commands::apply::{create, etcd_only, order};
@@ -14,12 +15,17 @@ use etcdha_planner::commands::apply::{create, etcd_only, order};
 use super::create::etcd::{self, EtcdPhase};
 use super::declare::{self, Defaults};
 use super::{ApplyRequest, Course, Planned, absent, observe, phase, preflight, schedule};
+use crate::hosts::ca_location::{ca_files, on_node};
 use crate::member::phases::MemberChange;
 use crate::node::check::{SlowProbes, observe_hosts};
 use crate::receipts::APPLY;
 use crate::run::phases::{self, Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
-use crate::{ObserveError, maintenance};
+use crate::{Cluster, ObserveError, maintenance};
+
+/// Without TLS, or with a CA on the operator's machine, nothing shows that the hosts were reinstalled.
+const STARTS_EMPTY: &str =
+    "The cluster starts empty. To start from a backup, run etcdha restore instead.";
 
 /// Plans the creation of the cluster, or else its changes.
 pub(super) async fn plan(
@@ -31,6 +37,8 @@ pub(super) async fn plan(
     let hosts = etcd::observe_some(&spec, reachable)?;
     let size = counted(spec.etcd_members().count(), "member");
     if etcd_only::is_creation_due(&spec, &hosts, unreachable)? {
+        let holder = holder_of_missing_ca(&spec)?;
+        etcd_only::ensure_first_use(holder.as_ref(), request.is_continued)?;
         let creation = Creation::observe(request, hosts)?;
         let spec = creation.request.spec.clone();
         let (mut plan, phases) = creation.predict()?;
@@ -38,6 +46,7 @@ pub(super) async fn plan(
             "create cluster {} ({size}, etcd {})",
             spec.name, spec.etcd.version
         );
+        plan.differences.push(STARTS_EMPTY.to_owned());
         let course = Course::CreateEtcd(Box::new(PlannedCreation { creation, phases }));
         return Ok(Planned { plan, spec, course });
     }
@@ -46,6 +55,16 @@ pub(super) async fn plan(
     plan.headline = format!("make cluster {} agree with its file ({size})", spec.name);
     let course = Course::Change(Box::new(change));
     Ok(Planned { plan, spec, course })
+}
+
+/// Returns the host on which the cluster file expects the CA, if no host has it.
+fn holder_of_missing_ca(spec: &Cluster) -> Result<Option<NodeName>, ObserveError> {
+    let certificate = ca_files(&spec.pki).cert;
+    let Some((holder, _)) = on_node(spec, &certificate) else {
+        return Ok(None);
+    };
+    let is_there = stat::has_content(spec.hosts.resolve(&certificate))?;
+    Ok((!is_there).then_some(holder))
 }
 
 /// Plans for a cluster that runs.

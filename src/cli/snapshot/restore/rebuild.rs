@@ -23,6 +23,7 @@ use crate::cli::change::{
 use crate::cli::cluster_args::MemberFlag;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
+use crate::cli::member::ProgramArgs;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::packages::PackagesArgs;
@@ -48,6 +49,8 @@ pub(super) struct RebuildArgs {
 
     #[command(flatten)]
     packages: PackagesArgs,
+    #[command(flatten)]
+    program: ProgramArgs,
 }
 
 impl RebuildArgs {
@@ -105,6 +108,7 @@ pub(super) fn run(
     }
     let backup = backup.ok_or_else(|| CliError::refusal(rebuild::no_files()))?;
     request.packages = rebuilding.packages.open(output)?;
+    request.add.program = rebuilding.program.open()?;
     request
         .ignored_checks
         .clone_from(&rebuilding.ignore_preflight_errors);

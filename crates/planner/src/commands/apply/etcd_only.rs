@@ -58,6 +58,24 @@ pub fn is_creation_due(
     Err(Refusal::new(RefusalId::ClusterExists, what, fix))
 }
 
+/// Refuses to create a cluster from a file that has described one before. `apply` records the place of
+/// the CA in that file, so a `holder` that lacks the CA is what reinstalled hosts look like.
+///
+/// # Errors
+/// There is such a host, and no interrupted creation explains it.
+pub fn ensure_first_use(holder: Option<&NodeName>, is_continued: bool) -> Result<(), Refusal> {
+    let Some(holder) = holder.filter(|_| !is_continued) else {
+        return Ok(());
+    };
+    let what = format!(
+        "the cluster file names a CA on {holder}, but no host has that CA or any data; if the hosts \
+         were reinstalled, a new cluster would be empty, and would reject the old clients"
+    );
+    let fix = "to get the cluster back: etcdha restore BACKUP --identity FILE; to start an empty one \
+               with a new CA, delete pki.ca from the cluster file";
+    Err(Refusal::new(RefusalId::ClusterExists, what, fix))
+}
+
 /// Returns the release with which the members will start, if their programs tell it.
 ///
 /// # Errors
@@ -71,6 +89,21 @@ pub fn common_release(found: &[(NodeName, EtcdVersion)]) -> Result<Option<EtcdVe
     };
     let what = format!("{first} would run etcd {release}, and {other} would run {other_release}");
     let fix = "give all hosts the same release; --install-etcd FILE supplies those that have none";
+    Err(Refusal::new(RefusalId::VersionMismatch, what, fix))
+}
+
+/// Refuses a program for restored data, unless it has the minor release that the backup was checked
+/// against.
+///
+/// # Errors
+/// The cluster file declares another minor release.
+pub fn ensure_declared_release(spec: &ClusterSpec, program: &EtcdVersion) -> Result<(), Refusal> {
+    let declared = &spec.etcd.version;
+    if program.minor() == declared.minor() {
+        return Ok(());
+    }
+    let what = format!("--install-etcd names etcd {program}, and the cluster ran {declared}");
+    let fix = format!("name etcd {declared}, and upgrade after the restore");
     Err(Refusal::new(RefusalId::VersionMismatch, what, fix))
 }
 
@@ -171,6 +204,25 @@ mod tests {
         hosts[2].has_data = true;
         let refusal = is_creation_due(&spec, &hosts, &[]).unwrap_err();
         assert_eq!(refusal.id, RefusalId::ClusterExists);
+    }
+
+    #[test]
+    fn a_missing_ca_is_made_only_by_the_creation_that_has_declared_it() {
+        let holder = "e1".parse().unwrap();
+        ensure_first_use(None, false).unwrap();
+        ensure_first_use(Some(&holder), true).unwrap();
+        let refusal = ensure_first_use(Some(&holder), false).unwrap_err();
+        assert!(refusal.fix.contains("etcdha restore"), "{refusal:?}");
+    }
+
+    #[test]
+    fn restored_data_gets_a_program_of_its_own_minor_release() {
+        let spec = ClusterSpec::parse(FILE).unwrap().spec;
+        ensure_declared_release(&spec, &EtcdVersion::new(3, 5, 16)).unwrap();
+        for minor in [4, 6] {
+            let refusal = ensure_declared_release(&spec, &EtcdVersion::new(3, minor, 30));
+            assert_eq!(refusal.unwrap_err().id, RefusalId::VersionMismatch);
+        }
     }
 
     #[test]

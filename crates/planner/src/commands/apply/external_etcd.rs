@@ -23,6 +23,17 @@ pub enum Part {
     Verify,
 }
 
+impl Part {
+    /// The line that stands for this part in a plan.
+    pub fn headline(self) -> &'static str {
+        match self {
+            Self::Files => "set up etcd",
+            Self::Start => "start etcd",
+            Self::Verify => "verify etcd",
+        }
+    }
+}
+
 /// Returns true if a host's unit and environment file are missing, or are those that [`plan`] writes.
 fn is_ours(spec: &ClusterSpec, host: &EtcdHost) -> Result<bool, Refusal> {
     let [unit, new, existing] = files(spec, &host.member)?.map(String::into_bytes);

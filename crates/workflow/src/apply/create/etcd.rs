@@ -119,7 +119,7 @@ impl EtcdPhase {
                     access = Some(request.etcd()?);
                 }
                 let steps = external_etcd::plan(&request.spec, external, part)?;
-                ("start etcd", of_steps(steps))
+                (part.headline(), of_steps(steps))
             }
         };
         plan.headline = headline.to_owned();

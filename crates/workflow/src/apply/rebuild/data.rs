@@ -3,13 +3,15 @@
 use std::path::PathBuf;
 
 use etcdha_clients::etcd::connect_all;
+use etcdha_host::node::Account;
+use etcdha_inventory::nodes::EtcdHost;
 use etcdha_model::{ClusterId, MemberSpec, RefusalId, Topology};
-use etcdha_plan::{InitialPeer, MARK, RestoreMark, Step};
+use etcdha_plan::{InitialPeer, MARK, OwnerIds, RestoreMark, Step};
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
 use jiff::Timestamp;
 
-use super::RebuildRequest;
 use super::progress::{self, Marker, cluster_of};
+use super::{RebuildRequest, etcd_hosts};
 use crate::snapshot::restore::{
     self, Observed, ObservedSnapshot, RequestedOwner, RestoreRequest, observe_dir, owner, self_ids,
 };
@@ -74,6 +76,7 @@ pub(super) fn members(spec: &Cluster) -> Vec<&MemberSpec> {
 pub(super) fn plan(
     request: &RebuildRequest,
     snapshot: &ObservedSnapshot,
+    external: &[EtcdHost],
     first_revision: i64,
 ) -> Result<(Vec<Step>, Option<ClusterId>), ObserveError> {
     let (spec, mut steps, mut cluster_id) = (&request.apply.spec, Vec::new(), None);
@@ -86,7 +89,10 @@ pub(super) fn plan(
         let wal_dir = single.wal_dir.as_deref();
         let observed = Observed {
             snapshot,
-            owner: owner(node, &single.owner, &data_dir)?,
+            owner: match etcd_hosts::account_on(external, member) {
+                Some(Account { uid, gid }) => Ok(OwnerIds { uid, gid }),
+                None => owner(node, &single.owner, &data_dir)?,
+            },
             wal_dir: wal_dir.map(|path| observe_dir(node, path)).transpose()?,
             data_dir,
             self_ids: self_ids(),

@@ -8,14 +8,16 @@ use std::path::PathBuf;
 
 use etcdha_host::{HostPath, stat};
 use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::nodes::EtcdHost;
 use etcdha_manifest::etcd_release::settings_of;
 use etcdha_manifest::member_lists::with_extra_args;
 use etcdha_manifest::{EtcdSettings, files_in_flag};
-use etcdha_model::{ClusterSpec, ExtraArg, MemberSpec, RefusalId, Topology};
+use etcdha_model::{ClusterSpec, ExtraArg, MemberSpec, RefusalId};
 use etcdha_pki::{key_beside, kinds_of};
 use etcdha_plan::{FileToPut, Step};
 use etcdha_planner::member_files::{ca_in, chown_to_service, pair_in};
 
+use super::etcd_hosts;
 use super::files::{put, to_put};
 use crate::snapshot::files::OpenedFiles;
 use crate::{Cluster, ObserveError, Refusal};
@@ -82,7 +84,11 @@ pub(super) fn declare(
 ///
 /// # Errors
 /// Neither a host nor the backup has one of them.
-pub(super) fn plan(spec: &Cluster, backup: &OpenedFiles) -> Result<Vec<Step>, ObserveError> {
+pub(super) fn plan(
+    spec: &Cluster,
+    backup: &OpenedFiles,
+    external: &[EtcdHost],
+) -> Result<Vec<Step>, ObserveError> {
     let mut steps = Vec::new();
     for (index, member) in spec.etcd_members().enumerate() {
         let node = spec.node(member);
@@ -112,9 +118,8 @@ pub(super) fn plan(spec: &Cluster, backup: &OpenedFiles) -> Result<Vec<Step>, Ob
         steps.extend(put(&node, files, |_| {
             "the files that etcd's flags name".to_owned()
         })?);
-        if spec.topology == Topology::External
-            && !owned.is_empty()
-            && let Some(account) = node.account(&spec.etcd.service.user)?
+        if !owned.is_empty()
+            && let Some(account) = etcd_hosts::account_on(external, member)
         {
             let action = chown_to_service(spec, account, owned, Vec::new());
             steps.extend(action.map(|action| Step::new(&member.name, action)));

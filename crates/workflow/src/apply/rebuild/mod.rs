@@ -7,6 +7,7 @@
 
 mod cluster_file;
 mod data;
+mod etcd_hosts;
 mod files;
 mod first_master;
 mod kept_masters;
@@ -41,7 +42,7 @@ use progress::Marker;
 pub use progress::{Lost, find};
 
 use super::create::observe::Bare;
-use super::create::{etcd, outline};
+use super::create::outline;
 use super::declare::{Defaults, UNAUTHORIZED};
 use super::{ApplyRequest, check_hosts, endpoint, plan_change, plan_rest, preflight, read_inputs};
 use crate::frontend::proxy;
@@ -87,6 +88,8 @@ pub struct Rebuild {
     bare: Option<Bare>,
     /// The hosts of an external etcd.
     external: Vec<EtcdHost>,
+    /// The steps that give them etcd's program and its user.
+    supplies: Vec<Step>,
     ca_place: Option<files::CaPlace>,
 }
 
@@ -270,7 +273,7 @@ impl Rebuild {
         if request.lost.keeps_masters {
             kept_masters::check(apply, &request.backup, &snapshot.summary.encryption_keys).await?;
         }
-        let external = etcd::observe(spec)?;
+        let (external, supplies) = etcd_hosts::observe(&request)?;
         let mut bare = None;
         if !request.lost.has_master {
             check_etcd(spec, &external, apply.add.allow_two)?;
@@ -288,7 +291,7 @@ impl Rebuild {
             hosts::check(&apply.planning(), &Box::pin(survey).await?)?;
             proxy::check(spec, &bare.facts.names())?;
         }
-        let marker = decide(&request, &snapshot, old_master.as_ref()).await?;
+        let marker = decide(&request, &snapshot, &external, old_master.as_ref()).await?;
         Ok(Self {
             request,
             snapshot,
@@ -296,6 +299,7 @@ impl Rebuild {
             old_master,
             bare,
             external,
+            supplies,
             ca_place,
         })
     }
@@ -373,6 +377,7 @@ fn read_snapshot(request: &RebuildRequest) -> Result<ObservedSnapshot, ObserveEr
 async fn decide(
     request: &RebuildRequest,
     snapshot: &ObservedSnapshot,
+    external: &[EtcdHost],
     old_master: Option<&OldMaster>,
 ) -> Result<Marker, ObserveError> {
     let mut marker = Marker {
@@ -410,7 +415,7 @@ async fn decide(
         return Err(Refusal::new(RefusalId::ClockSkew, what, fix).into());
     }
     marker.first_revision = data::first_revision(snapshot.summary.revision, now);
-    marker.cluster_id = data::plan(request, snapshot, marker.first_revision)?.1;
+    marker.cluster_id = data::plan(request, snapshot, external, marker.first_revision)?.1;
     Ok(marker)
 }
 

@@ -23,6 +23,7 @@ pub(super) enum Phase {
     Packages,
     Preflight,
     Prepare,
+    SupplyEtcd,
     ClusterFile,
     Files,
     EtcdCertificates,
@@ -35,10 +36,11 @@ pub(super) enum Phase {
 }
 
 /// The data is in place before anything starts, so no kubelet ever sees an empty cluster.
-pub(super) const ALL: [Phase; 14] = [
+pub(super) const ALL: [Phase; 15] = [
     Phase::Packages,
     Phase::Preflight,
     Phase::Prepare,
+    Phase::SupplyEtcd,
     Phase::ClusterFile,
     Phase::Files,
     Phase::EtcdCertificates,
@@ -75,13 +77,12 @@ impl Phase {
             Self::Packages => "install the packages",
             Self::Preflight => "check the masters",
             Self::Prepare => "prepare the hosts",
+            Self::SupplyEtcd => "give the hosts etcd and its user",
             Self::ClusterFile => "write the cluster file",
             Self::Files => "put the CAs and keys back",
             Self::EtcdCertificates => "issue etcd's certificates",
-            Self::Etcd(Part::Files) => "set up etcd",
+            Self::Etcd(part) => part.headline(),
             Self::Data => "restore the data",
-            Self::Etcd(Part::Start) => "start etcd",
-            Self::Etcd(Part::Verify) => "verify etcd",
             Self::FirstMaster => "start the first master",
             Self::KeptMasters => "connect the apiservers to the restored etcd",
             Self::KubeadmConfig => "update kubeadm's configuration",
@@ -108,6 +109,7 @@ impl Phase {
                 plan.steps.extend(http_proxy::plan(spec, &bare.facts)?);
                 plan
             }
+            (Self::SupplyEtcd, _) => of_steps(rebuild.supplies.clone()),
             (Self::ClusterFile, _) => of_steps(request.file.steps(&apply.file, &request.backup)),
             (Self::Files, _) => {
                 // A job that a reset has left would save the restored data, and a repeated run
@@ -117,7 +119,11 @@ impl Phase {
                 let ca_place = rebuild.ca_place.as_ref();
                 steps.extend(files::plan(spec, first, &request.backup, ca_place)?);
                 if !request.lost.keeps_data {
-                    steps.extend(member_files::plan(spec, &request.backup)?);
+                    steps.extend(member_files::plan(
+                        spec,
+                        &request.backup,
+                        &rebuild.external,
+                    )?);
                 }
                 steps.extend(rebuild.marker.step(spec)?);
                 of_steps(steps)
@@ -136,7 +142,8 @@ impl Phase {
             }
             (Self::Data, _) if rebuild.marker.cluster_id.is_some() => {
                 let first_revision = rebuild.marker.first_revision;
-                of_steps(data::plan(request, &rebuild.snapshot, first_revision)?.0)
+                let (snapshot, hosts) = (&rebuild.snapshot, &rebuild.external);
+                of_steps(data::plan(request, snapshot, hosts, first_revision)?.0)
             }
             (Self::FirstMaster, Some(bare)) => match &rebuild.old_master {
                 Some(old) => first_master::start(apply, bare, old, is_prediction)?,
@@ -152,12 +159,15 @@ impl Phase {
             _ => Plan::default(),
         };
         self.headline().clone_into(&mut plan.headline);
-        let context = Context {
+        let mut context = Context {
             authority,
             access,
             snapshot: Some(request.opened.clone()),
             ..apply.context_for(&plan)
         };
+        if let (Self::SupplyEtcd, Some(program)) = (self, &apply.add.program) {
+            context.packages = program.contents();
+        }
         Ok(PlannedPhase::new(plan, context))
     }
 }
