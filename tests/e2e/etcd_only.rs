@@ -4,10 +4,17 @@ use etcdha_testbed::{BedConfig, Binaries, EtcdRelease, Host, HostConfig, capture
 
 use crate::kubernetes::masters::Masters;
 use crate::member_add::run::StepEvent;
-use crate::support::PROGRAM;
+use crate::support::{PROGRAM, json};
 use crate::takeover::fixture::{assert_has, edit, etcdha, shell};
 
 const APPLY: &str = "apply --yes --install-etcd etcd";
+const NAMES: [&str; 3] = ["e1", "e2", "e3"];
+
+/// Leaves a host as a new installation of its system would.
+const REINSTALL: &str = "systemctl disable --now etcd
+    rm -r /var/lib/etcd /etc/etcd /etc/systemd/system/etcd.service /usr/local/bin/etcd
+    rm -rf /var/lib/etcdha
+    systemctl daemon-reload; userdel etcd";
 
 /// Boots the hosts, and gives the operator etcd and etcdctl as a download would.
 fn empty_hosts(names: &[&str]) -> Masters {
@@ -60,6 +67,7 @@ fn three_empty_hosts_become_a_cluster_that_outlives_the_host_of_its_ca() {
     assert_has(&refusal, "[program-missing]");
     assert_has(&refusal, "--install-etcd");
     assert!(!hosts.host("e1").path("/etc/etcd").exists());
+    assert_has(&etcdha(hosts, 5, "node check e1"), "N018");
 
     let created = hosts
         .run_expecting(0, &Vec::from_iter(APPLY.split(' ')))
@@ -122,7 +130,7 @@ fn three_empty_hosts_become_a_cluster_that_outlives_the_host_of_its_ca() {
 
 #[test]
 fn a_creation_that_is_killed_in_every_step_is_finished_by_the_same_command() {
-    let hosts = &empty_hosts(&["e1", "e2", "e3"]);
+    let hosts = &empty_hosts(&NAMES);
     let arguments = Vec::from_iter(APPLY.split(' ').chain(["--verbose"]));
     let mut seen = std::collections::BTreeSet::new();
     loop {
@@ -140,18 +148,14 @@ fn a_creation_that_is_killed_in_every_step_is_finished_by_the_same_command() {
 
 #[test]
 fn a_reinstalled_host_joins_again_and_lost_data_is_never_replaced_by_an_empty_cluster() {
-    let names = ["e1", "e2", "e3"];
-    let hosts = &empty_hosts(&names);
+    let hosts = &empty_hosts(&NAMES);
     etcdha(hosts, 0, APPLY);
-    let reinstall = "systemctl disable --now etcd
-        rm -r /var/lib/etcd /etc/etcd /etc/systemd/system/etcd.service /usr/local/bin/etcd
-        systemctl daemon-reload; userdel etcd";
-    shell(hosts.host("e1"), reinstall);
+    shell(hosts.host("e1"), REINSTALL);
     etcdha(hosts, 0, APPLY);
     assert_tolerates_a_failure(hosts);
 
     etcdha(hosts, 0, "snapshot save backups/");
-    for name in names {
+    for name in NAMES {
         shell(
             hosts.host(name),
             "systemctl stop etcd; rm -r /var/lib/etcd/member",
@@ -160,4 +164,105 @@ fn a_reinstalled_host_joins_again_and_lost_data_is_never_replaced_by_an_empty_cl
     assert_has(&etcdha(hosts, 3, APPLY), "etcdha restore");
     etcdha(hosts, 0, "restore backups/ --yes");
     assert_tolerates_a_failure(hosts);
+}
+
+#[test]
+fn hosts_that_were_all_reinstalled_get_their_backup_or_on_request_an_empty_cluster() {
+    let hosts = &empty_hosts(&NAMES);
+    let reinstall_all = || {
+        for name in NAMES {
+            shell(hosts.host(name), REINSTALL);
+        }
+    };
+    etcdha(hosts, 0, APPLY);
+    let client = ["certs", "gen", "--client", "billing"];
+    let issued = hosts.run_expecting(0, &client).stdout;
+    follow(hosts, &issued, "put word first");
+    let key = json(&etcdha(hosts, 0, "snapshot keygen backup.key -o json"));
+    let recipient = key["recipient"].as_str().unwrap();
+    let save = format!("snapshot save backups/ --recipient {recipient}");
+    etcdha(hosts, 0, &save);
+
+    reinstall_all();
+    assert_has(&etcdha(hosts, 3, APPLY), "etcdha restore BACKUP");
+    let restore = "restore backups/ --identity backup.key --yes";
+    assert_has(&etcdha(hosts, 3, restore), "--install-etcd");
+    assert!(!hosts.host("e1").path("/etc/etcd").exists());
+    etcdha(hosts, 0, &format!("{restore} --install-etcd etcd"));
+    assert_eq!(follow(hosts, &issued, "get word"), "word\nfirst\n");
+    assert_tolerates_a_failure(hosts);
+    for host in NAMES.map(|name| hosts.host(name)) {
+        assert_eq!(user_of_etcd(host), "etcd\n");
+        assert!(host.path("/etc/etcd/pki/etcd/ca.key").exists());
+    }
+
+    reinstall_all();
+    assert_has(&etcdha(hosts, 3, APPLY), "delete pki.ca");
+    let file = std::fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
+    let is_ca = |line: &&str| line.starts_with("  ca: {");
+    edit(hosts, "etcdha.yaml", file.lines().find(is_ca).unwrap(), "");
+    let created = hosts.run_expecting(0, &Vec::from_iter(APPLY.split(' ')));
+    assert_eq!(follow(hosts, &created.stdout, "get word"), "");
+}
+
+#[test]
+fn of_two_operators_who_create_the_cluster_at_once_one_is_refused() {
+    let hosts = &empty_hosts(&NAMES);
+    let file = std::fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
+    hosts.operator().write("second.yaml", &file).unwrap();
+    let mut first = hosts.start(&Vec::from_iter(APPLY.split(' ').chain(["--verbose"])));
+    let mut events = std::iter::from_fn(|| first.next());
+    assert!(events.any(|event| matches!(event, StepEvent::Started(_))));
+    let second = format!("{APPLY} --config second.yaml --state-dir second");
+    assert_has(&etcdha(hosts, 3, &second), "[locked]");
+    let (status, text) = first.end();
+    assert!(status.success(), "{text}");
+    assert_tolerates_a_failure(hosts);
+}
+
+/// Each command finds a member without its certificates, or replaces them anyway. A member that can't
+/// read its files fails only at its next start, so the test looks after every command.
+#[test]
+fn every_command_that_writes_a_members_files_leaves_them_readable_for_etcd() {
+    let hosts = &empty_hosts(&["e1", "e2", "e3", "e4"]);
+    let e4 = hosts.host("e4").address();
+    let key = json(&etcdha(hosts, 0, "snapshot keygen backup.key -o json"));
+    let recipient = key["recipient"].as_str().unwrap();
+    let save = format!("snapshot save backups/ --recipient {recipient}");
+    let add = format!("member add e4={e4} --install-etcd etcd --yes");
+    let delete = "cd /etc/etcd/pki/etcd; rm server.* peer.*";
+    let stop_and_delete = format!("systemctl stop etcd; {delete}");
+    let commands = [
+        (APPLY, ""),
+        (&save, ""),
+        ("certs gen e2 --on hosts --yes", delete),
+        ("certs gen --on hosts --replace --yes", ""),
+        ("certs renew --new-key --yes", ""),
+        (
+            "restore backups/ --identity backup.key --files-only --yes",
+            delete,
+        ),
+        ("member replace e2 --yes", &stop_and_delete),
+        ("certs renew-ca --validity 20y --yes", ""),
+        ("certs rotate-ca --yes", ""),
+        (
+            "restore backups/ --identity backup.key --replace-running --yes",
+            "",
+        ),
+        (&add, ""),
+    ];
+    let read_all = "for file in $(grep -o '/etc/etcd/[^\"]*' /etc/etcd/etcd.env); do
+            runuser -u etcd -- cat $file >/dev/null
+        done
+        test -z \"$(find /var/lib/etcd/member ! -user etcd)\"";
+    for (command, damage) in commands {
+        shell(hosts.host("e2"), damage);
+        etcdha(hosts, 0, command);
+        let names = NAMES.into_iter().chain((command == add).then_some("e4"));
+        for host in names.map(|name| hosts.host(name)) {
+            let checked = host.check(&["sh", "-ec", read_all]);
+            checked.unwrap_or_else(|error| panic!("after {command}: {error:#}"));
+        }
+    }
+    etcdha(hosts, 0, "member restart --yes");
 }
