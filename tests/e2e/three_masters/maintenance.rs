@@ -1,5 +1,6 @@
 //! The rolling commands on a cluster that `apply` has created, with clients behind the front end.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use etcdha_testbed::kubernetes::{Api, ApiClients, outside_leader_moves};
@@ -108,15 +109,17 @@ fn on_the_oldest_release() -> Masters {
     masters
 }
 
+/// Returns all that the commands have printed.
 #[expect(clippy::print_stdout, reason = "the test runner shows it")]
-async fn assert_no_request_fails(commands: Commands) {
+async fn assert_no_request_fails(commands: Commands) -> String {
     let masters = &on_the_oldest_release();
     let m1 = masters.host("m1");
     let clients =
         ApiClients::start_like_kubectl(Api::like_kubelet_of(m1, masters.host("w1")).unwrap())
             .unwrap();
+    let printed = RefCell::new(String::new());
     let run = |line: &str| {
-        etcdha(masters, 0, &format!("{line} --yes"));
+        *printed.borrow_mut() += &etcdha(masters, 0, &format!("{line} --yes"));
         println!(
             "{} written, failed: {:?}",
             clients.acked(),
@@ -124,11 +127,13 @@ async fn assert_no_request_fails(commands: Commands) {
         );
     };
     commands(masters, &run);
+    let printed = printed.into_inner();
     let verified = clients
         .verify(&NAMES.map(|it| masters.host(it)), READY)
         .await
         .unwrap();
     assert_eq!(outside_leader_moves(&verified.failed, m1).unwrap(), []);
+    printed
 }
 
 /// `tests/e2e/maintenance` has every step on every host; here one of each kind takes long enough.
@@ -162,7 +167,10 @@ fn kill_in_each_kind_of_step(commands: Commands) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_fails_while_members_change() {
-    assert_no_request_fails(change_members).await;
+    let printed = assert_no_request_fails(change_members).await;
+    // A kubelet that had to be restarted was without its apiserver for so long that its Node may have
+    // turned NotReady, and that would stop the next command.
+    assert!(!printed.contains("restarting the kubelet"), "{printed}");
 }
 
 #[test]

@@ -61,6 +61,13 @@ const DRAIN: Duration = Duration::from_secs(1);
 /// Time for a working kubelet to clean up after a pod whose process has ended.
 const CLEANUP: Duration = Duration::from_secs(5);
 
+/// Time for the kubelet to free a pod's name after it has removed the pod's directory. It does that only
+/// when it next lists the containers, which is once a second, and nothing on the host shows it.
+///
+/// A successor that comes too early waits for 10 to 15 s. If that is etcd, the apiserver of
+/// [`while_stopped`] is back before it and blocks the kubelet, so that the Node can turn NotReady.
+const NAME_RELEASE: Duration = Duration::from_millis(1500);
+
 /// Time for a working kubelet to start a pod that had to wait for its predecessor.
 const RETRY: Duration = Duration::from_secs(20);
 
@@ -259,8 +266,10 @@ pub(super) async fn replace_through(
     mode: u32,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
-    if let Some(pod) = retire(hosts, node, path, fallback, mode, progress).await? {
-        until(CLEANUP, async || matches!(pod.lingers(), Ok(false))).await;
+    if let Some(pod) = retire(hosts, node, path, fallback, mode, progress).await?
+        && until(CLEANUP, async || matches!(pod.lingers(), Ok(false))).await
+    {
+        sleep(NAME_RELEASE).await;
     }
     let write = || Ok(files::write_atomic(node.path(path), text, mode)?);
     change(hosts, node, path, progress, write).await
