@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_planner::commands::apply::etcd_only::has_yet_to_make_ca;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
 use etcdha_planner::request::{AddRequest, Inputs, RemoveRequest};
@@ -284,6 +285,7 @@ pub(super) fn request_for(
         remove_again: Vec::new(),
         is_reviewed: false,
         is_continued: run.interrupted().is_some(),
+        is_ca_pending: run.interrupted().is_some_and(has_yet_to_make_ca),
         interrupted: run
             .interrupted()
             .filter(|it| has_begun_turns(it))

@@ -8,6 +8,7 @@ use crate::support::{PROGRAM, json};
 use crate::takeover::fixture::{assert_has, edit, etcdha, shell};
 
 const APPLY: &str = "apply --yes --install-etcd etcd";
+const RESTORE: &str = "restore backups/ --identity backup.key --yes";
 const NAMES: [&str; 3] = ["e1", "e2", "e3"];
 
 /// Leaves a host as a new installation of its system would.
@@ -128,22 +129,79 @@ fn three_empty_hosts_become_a_cluster_that_outlives_the_host_of_its_ca() {
     assert_has(&etcdha(hosts, 0, &discover), "reaches 3 of 3 members");
 }
 
-#[test]
-fn a_creation_that_is_killed_in_every_step_is_finished_by_the_same_command() {
-    let hosts = &empty_hosts(&NAMES);
-    let arguments = Vec::from_iter(APPLY.split(' ').chain(["--verbose"]));
+/// Kills the command in each step that it has not reached before, until one run ends by itself.
+fn kill_in_every_step(hosts: &Masters, command: &str) {
+    let arguments = Vec::from_iter(command.split(' ').chain(["--verbose"]));
     let mut seen = std::collections::BTreeSet::new();
     loop {
         let mut run = hosts.start(&arguments);
         let mut events = std::iter::from_fn(|| run.next());
         let is_new = |event: StepEvent| matches!(event, StepEvent::Started(step) if seen.insert(step.clone()));
         if !events.any(is_new) {
+            let (status, text) = run.end();
+            assert!(status.success(), "{text}\nafter kills in {seen:#?}");
             break;
         }
         run.kill();
     }
     assert!(seen.len() > 15, "{seen:?}");
+}
+
+fn reinstall_all(hosts: &Masters) {
+    for name in NAMES {
+        shell(hosts.host(name), REINSTALL);
+    }
+}
+
+/// Creates the cluster, writes a key and saves a complete backup. Returns the output that ends with
+/// a client's command.
+fn create_and_back_up(hosts: &Masters) -> String {
+    etcdha(hosts, 0, APPLY);
+    let client = ["certs", "gen", "--client", "billing"];
+    let issued = hosts.run_expecting(0, &client).stdout;
+    follow(hosts, &issued, "put word first");
+    let key = json(&etcdha(hosts, 0, "snapshot keygen backup.key -o json"));
+    let recipient = key["recipient"].as_str().unwrap();
+    let save = format!("snapshot save backups/ --recipient {recipient}");
+    etcdha(hosts, 0, &save);
+    issued
+}
+
+#[test]
+fn a_creation_that_is_killed_in_every_step_is_finished_by_the_same_command() {
+    let hosts = &empty_hosts(&NAMES);
+    kill_in_every_step(hosts, APPLY);
     assert_tolerates_a_failure(hosts);
+}
+
+#[test]
+fn a_restore_onto_reinstalled_hosts_that_is_killed_in_every_step_is_finished() {
+    let hosts = &empty_hosts(&NAMES);
+    let issued = create_and_back_up(hosts);
+    reinstall_all(hosts);
+    kill_in_every_step(hosts, &format!("{RESTORE} --install-etcd etcd"));
+    assert_eq!(follow(hosts, &issued, "get word"), "word\nfirst\n");
+    assert_tolerates_a_failure(hosts);
+}
+
+#[test]
+fn an_interrupted_change_does_not_let_reinstalled_hosts_start_an_empty_cluster() {
+    let hosts = &empty_hosts(&NAMES);
+    let issued = create_and_back_up(hosts);
+    let setting = "\netcd:\n  extraArgs: [{name: max-wals, value: '7'}]\n";
+    edit(hosts, "etcdha.yaml", "\netcd:\n", setting);
+    let mut change = hosts.start(&["apply", "--yes", "--verbose"]);
+    change.wait_for(false, &["restart"]);
+    change.kill();
+
+    reinstall_all(hosts);
+    assert_has(&etcdha(hosts, 3, APPLY), "etcdha restore BACKUP");
+    assert!(!hosts.host("e1").path("/etc/etcd").exists());
+    let restore = format!("{RESTORE} --install-etcd etcd");
+    assert_has(&etcdha(hosts, 3, &restore), "etcdha abandon");
+    etcdha(hosts, 0, "abandon --yes");
+    etcdha(hosts, 0, &restore);
+    assert_eq!(follow(hosts, &issued, "get word"), "word\nfirst\n");
 }
 
 #[test]
@@ -169,26 +227,13 @@ fn a_reinstalled_host_joins_again_and_lost_data_is_never_replaced_by_an_empty_cl
 #[test]
 fn hosts_that_were_all_reinstalled_get_their_backup_or_on_request_an_empty_cluster() {
     let hosts = &empty_hosts(&NAMES);
-    let reinstall_all = || {
-        for name in NAMES {
-            shell(hosts.host(name), REINSTALL);
-        }
-    };
-    etcdha(hosts, 0, APPLY);
-    let client = ["certs", "gen", "--client", "billing"];
-    let issued = hosts.run_expecting(0, &client).stdout;
-    follow(hosts, &issued, "put word first");
-    let key = json(&etcdha(hosts, 0, "snapshot keygen backup.key -o json"));
-    let recipient = key["recipient"].as_str().unwrap();
-    let save = format!("snapshot save backups/ --recipient {recipient}");
-    etcdha(hosts, 0, &save);
+    let issued = create_and_back_up(hosts);
 
-    reinstall_all();
+    reinstall_all(hosts);
     assert_has(&etcdha(hosts, 3, APPLY), "etcdha restore BACKUP");
-    let restore = "restore backups/ --identity backup.key --yes";
-    assert_has(&etcdha(hosts, 3, restore), "--install-etcd");
+    assert_has(&etcdha(hosts, 3, RESTORE), "--install-etcd");
     assert!(!hosts.host("e1").path("/etc/etcd").exists());
-    etcdha(hosts, 0, &format!("{restore} --install-etcd etcd"));
+    etcdha(hosts, 0, &format!("{RESTORE} --install-etcd etcd"));
     assert_eq!(follow(hosts, &issued, "get word"), "word\nfirst\n");
     assert_tolerates_a_failure(hosts);
     for host in NAMES.map(|name| hosts.host(name)) {
@@ -196,7 +241,7 @@ fn hosts_that_were_all_reinstalled_get_their_backup_or_on_request_an_empty_clust
         assert!(host.path("/etc/etcd/pki/etcd/ca.key").exists());
     }
 
-    reinstall_all();
+    reinstall_all(hosts);
     assert_has(&etcdha(hosts, 3, APPLY), "delete pki.ca");
     let file = std::fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
     let is_ca = |line: &&str| line.starts_with("  ca: {");

@@ -38,7 +38,7 @@ pub(super) async fn plan(
     let size = counted(spec.etcd_members().count(), "member");
     if etcd_only::is_creation_due(&spec, &hosts, unreachable)? {
         let holder = holder_of_missing_ca(&spec)?;
-        etcd_only::ensure_first_use(holder.as_ref(), request.is_continued)?;
+        etcd_only::ensure_first_use(holder.as_ref(), request.is_ca_pending)?;
         let creation = Creation::observe(request, hosts)?;
         let spec = creation.request.spec.clone();
         let (mut plan, phases) = creation.predict()?;

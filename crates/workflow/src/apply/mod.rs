@@ -97,6 +97,8 @@ pub struct ApplyRequest {
     pub is_reviewed: bool,
     /// True if an interrupted run is continued, whose last steps may still be taking effect.
     pub is_continued: bool,
+    /// True if that run is a creation that was interrupted before it had made etcd's CA.
+    pub is_ca_pending: bool,
     /// The run that is continued, if it was restarting members in turn.
     pub interrupted: Option<Box<Receipt>>,
     /// True at the end of a rebuild by `restore`. A schedule that can't be installed is then only a

@@ -5,6 +5,7 @@
 use etcdha_inventory::host_check::{Finding, Rule};
 use etcdha_inventory::nodes::EtcdHost;
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, RefusalId, Severity};
+use etcdha_plan::{Action, Receipt};
 
 use super::{external_etcd, hosts};
 
@@ -58,15 +59,25 @@ pub fn is_creation_due(
     Err(Refusal::new(RefusalId::ClusterExists, what, fix))
 }
 
+/// Returns true if a run was going to create the CA, and did not get that far. Only such a run explains
+/// why the cluster file names a CA that no host has.
+pub fn has_yet_to_make_ca(interrupted: &Receipt) -> bool {
+    let mut steps = interrupted.plan.steps.iter().zip(&interrupted.steps);
+    steps.any(|(step, record)| matches!(step.action, Action::MakeCa(_)) && !record.state.is_done())
+}
+
 /// Refuses to create a cluster from a file that has described one before. `apply` records the place of
 /// the CA in that file, so a `holder` that lacks the CA is what reinstalled hosts look like.
 ///
 /// # Errors
-/// There is such a host, and no interrupted creation explains it.
-pub fn ensure_first_use(holder: Option<&NodeName>, is_continued: bool) -> Result<(), Refusal> {
-    let Some(holder) = holder.filter(|_| !is_continued) else {
+/// There is such a host, and no interrupted run [has yet to make the CA](has_yet_to_make_ca).
+pub fn ensure_first_use(holder: Option<&NodeName>, is_ca_pending: bool) -> Result<(), Refusal> {
+    let Some(holder) = holder else {
         return Ok(());
     };
+    if is_ca_pending {
+        return Ok(());
+    }
     let what = format!(
         "the cluster file names a CA on {holder}, but no host has that CA or any data; if the hosts \
          were reinstalled, a new cluster would be empty, and would reject the old clients"
