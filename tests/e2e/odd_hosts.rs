@@ -169,15 +169,19 @@ fn another_host_than_the_file_says(fixture: &Fixture) {
     fixture.run_expecting(0, &issue, &["m2: install /etc/kubernetes/pki/"]);
 }
 
-/// The tests' etcdha is linked dynamically, like that of a plain `cargo install`.
+/// Cargo's etcdha is linked dynamically, like that of a plain `cargo install`. The one under test may
+/// be the static build, which runs with any glibc.
 fn an_older_glibc_gets_no_dynamic_build(fixture: &Fixture) {
     fixture.run_expecting(0, "node clean admin@m1", &[]);
+    let program = fixture.dir.join("etcdha");
+    fs::copy(env!("CARGO_BIN_EXE_etcdha"), &program).unwrap();
     fixture.on_m1(
         "echo 'echo glibc 2.12' >/run/getconf; chmod 755 /run/getconf
          mount --bind /run/getconf /usr/bin/getconf",
     );
     fixture.run_expecting(1, CHECK, &["the host has glibc 2.12", "./scripts/build"]);
     fixture.on_m1(r#"umount /usr/bin/getconf; test -z "$(find /run/admin -type f -size +1)""#);
+    fs::copy(binary(), program).unwrap();
 }
 
 /// The host only claims to have another architecture, so this machine's build can stand in for it.
