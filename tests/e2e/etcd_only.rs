@@ -53,6 +53,7 @@ fn follow(hosts: &Masters, output: &str, request: &str) -> String {
 fn assert_tolerates_a_failure(hosts: &Masters) {
     assert_has(&etcdha(hosts, 0, "status"), "tolerates 1 failure");
     assert_has(&etcdha(hosts, 0, APPLY), "Nothing to do");
+    hosts.assert_works();
 }
 
 fn user_of_etcd(host: &Host) -> String {
@@ -160,6 +161,7 @@ fn create_and_back_up(hosts: &Masters) -> String {
     let client = ["certs", "gen", "--client", "billing"];
     let issued = hosts.run_expecting(0, &client).stdout;
     follow(hosts, &issued, "put word first");
+    hosts.record_writes();
     let key = json(&etcdha(hosts, 0, "snapshot keygen backup.key -o json"));
     let recipient = key["recipient"].as_str().unwrap();
     let save = format!("snapshot save backups/ --recipient {recipient}");
@@ -202,6 +204,7 @@ fn an_interrupted_change_does_not_let_reinstalled_hosts_start_an_empty_cluster()
     etcdha(hosts, 0, "abandon --yes");
     etcdha(hosts, 0, &restore);
     assert_eq!(follow(hosts, &issued, "get word"), "word\nfirst\n");
+    hosts.assert_works();
 }
 
 #[test]
@@ -248,6 +251,9 @@ fn hosts_that_were_all_reinstalled_get_their_backup_or_on_request_an_empty_clust
     edit(hosts, "etcdha.yaml", file.lines().find(is_ca).unwrap(), "");
     let created = hosts.run_expecting(0, &Vec::from_iter(APPLY.split(' ')));
     assert_eq!(follow(hosts, &created.stdout, "get word"), "");
+    assert_has(&hosts.what_fails(), "is lost on e1");
+    hosts.forget_writes();
+    hosts.assert_works_across_a_reboot();
 }
 
 #[test]
@@ -291,7 +297,7 @@ fn every_command_that_writes_a_members_files_leaves_them_readable_for_etcd() {
         ("certs renew-ca --validity 20y --yes", ""),
         ("certs rotate-ca --yes", ""),
         (
-            "restore backups/ --identity backup.key --replace-running --yes",
+            "restore backups/ --identity backup.key --at latest --replace-running --yes",
             "",
         ),
         (&add, ""),
@@ -310,4 +316,5 @@ fn every_command_that_writes_a_members_files_leaves_them_readable_for_etcd() {
         }
     }
     etcdha(hosts, 0, "member restart --yes");
+    hosts.assert_works();
 }

@@ -5,7 +5,7 @@
 //! [`kubernetes`] runs the real kubelet and a real control plane. A host with
 //! [`HostConfig::systemd`] boots Debian instead, ready for a plain `kubeadm init`, and an
 //! [`Operator`] reaches it with ssh and sudo. [`Writer`] records every write that etcd
-//! acknowledged, and [`verify`] checks them.
+//! acknowledged, and [`verify`] checks them. [`works`] says whether a whole cluster works.
 //!
 //! Invariant: nothing that a bed creates outlives it. Processes die with the process that created
 //! the bed, however it is killed. What the kernel keeps (namespaces, links, mounts, directories) is
@@ -42,6 +42,7 @@ mod syscall_kill;
 pub mod verify;
 pub mod wait;
 mod watcher;
+pub mod works;
 mod writer;
 
 pub use bed::{Bed, BedConfig};

@@ -4,10 +4,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 use std::time::Duration;
 
 pub(crate) use etcdha_testbed::kubernetes::ETCD;
 use etcdha_testbed::kubernetes::{JoinCommand, Kubectl, Kubernetes, StockCluster, kubeadm_init};
+use etcdha_testbed::works::{Check, Written};
 use etcdha_testbed::{
     Bed, BedConfig, Binaries, Daemon, Host, HostConfig, Operator, Output, capture, wait,
 };
@@ -27,6 +29,7 @@ pub(crate) struct Masters {
     pub(crate) bed: Bed,
     operator: Operator,
     join: Option<JoinCommand>,
+    written: Mutex<Written>,
 }
 
 impl Masters {
@@ -57,6 +60,7 @@ impl Masters {
             bed,
             operator,
             join,
+            written: Mutex::default(),
         }
     }
 
@@ -127,6 +131,43 @@ impl Masters {
         for name in names {
             self.kubectl(name).wait_ready(READY).unwrap();
         }
+    }
+
+    /// The check that does not use etcdha, for the hosts of the present cluster file.
+    fn check(&self) -> Check<'_> {
+        let file = fs::read_to_string(self.file("etcdha.yaml")).unwrap();
+        Check::new(&self.bed, &file).unwrap()
+    }
+
+    /// Writes something that every later [`Self::assert_works`] must find.
+    pub(crate) fn record_writes(&self) {
+        let mut written = self.written.lock().unwrap();
+        self.check().record(&mut written).unwrap();
+    }
+
+    /// Call it when the cluster was replaced by an empty one on purpose.
+    pub(crate) fn forget_writes(&self) {
+        *self.written.lock().unwrap() = Written::default();
+    }
+
+    /// Checks without etcdha that the cluster of the cluster file works.
+    pub(crate) fn assert_works(&self) {
+        self.check().works(&self.written.lock().unwrap()).unwrap();
+    }
+
+    /// The same, before and after all its hosts lose their power.
+    pub(crate) fn assert_works_across_a_reboot(&self) {
+        let written = self.written.lock().unwrap();
+        self.check().works_across_a_reboot(&written).unwrap();
+    }
+
+    /// Returns what the check finds in a cluster that must not work.
+    pub(crate) fn what_fails(&self) -> String {
+        let check = self.check().waiting(Duration::from_secs(20));
+        format!(
+            "{:#}",
+            check.works(&self.written.lock().unwrap()).unwrap_err()
+        )
     }
 
     /// Waits until `etcdha status` finds nothing wrong.

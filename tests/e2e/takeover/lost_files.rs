@@ -31,10 +31,7 @@ fn doctor(cluster: &Installed) -> String {
 fn assert_whole(cluster: &Installed) {
     etcdha(&cluster.hosts, 0, "status");
     assert_has(&etcdha(&cluster.hosts, 0, FROM_PEERS), "No host that has");
-    for host in NAMES.map(|name| cluster.hosts.host(name)) {
-        host.power_off().unwrap();
-        host.power_on().unwrap();
-    }
+    cluster.hosts.assert_works_across_a_reboot();
     cluster.assert_word("second");
 }
 

@@ -88,6 +88,7 @@ fn comes_back(cluster: &Installed) {
         assert_eq!(cluster.etcdctl_at(host, &url, "get word"), "word\nfirst\n");
     }
     etcdha(&cluster.hosts, 0, "status");
+    cluster.hosts.assert_works();
 }
 
 fn rebuild(layout: Layout) {

@@ -513,6 +513,7 @@ fn is_complete(masters: &Masters) {
         let found = host.run(&search).unwrap();
         assert_eq!(found.status.code(), Some(1), "{found:?}");
     }
+    masters.assert_works();
 }
 
 /// Leaves a host that is off as a new installation with the same address and ssh key would be.

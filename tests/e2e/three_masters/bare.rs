@@ -133,6 +133,7 @@ pub(super) fn is_complete(masters: &Masters, nodes: &[&str]) -> Value {
     })
     .unwrap();
     masters.wait_healthy();
+    masters.assert_works();
     result
 }
 

@@ -85,10 +85,12 @@ async fn advance_revision(masters: &Masters) {
 
 /// Returns how long it took.
 pub(super) async fn run_all(masters: &Masters) -> String {
+    masters.record_writes();
     advance_revision(masters).await;
     a_restore_that_fails_before_verification_is_rolled_back(masters);
     let took = all_lost_data_comes_back_by_one_command(masters);
     a_restore_killed_while_apiservers_restart_is_finished_and_wipes_nothing(masters);
+    masters.assert_works();
     took
 }
 

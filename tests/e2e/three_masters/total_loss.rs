@@ -24,7 +24,6 @@ const WIPE_ETCD: &str = "systemctl disable --now etcd && rm -r /etc/etcd /etc/ku
 /// What must outlive the masters.
 pub(super) struct Before {
     container: String,
-    token: String,
 }
 
 /// Returns the page's command number `index`, for the backups of these tests.
@@ -61,18 +60,11 @@ pub(super) fn refused(masters: &Masters, code: i32, command: &str, text: &str) {
 
 /// Gives the cluster a pod, a Secret and a token that may read it, and saves a backup.
 fn back_up(masters: &Masters) -> Before {
-    for command in [
-        "create secret generic old --from-literal=a=b",
-        "create serviceaccount reader",
-        "create role reader --verb=get --resource=secrets",
-        "create rolebinding reader --role=reader --serviceaccount=default:reader",
-    ] {
-        masters.kubectl("m1").run(&words(command)).unwrap();
-    }
-    let token = masters.kubectl("m1").run(&["create", "token", "reader"]);
+    let secret = words("create secret generic old --from-literal=a=b");
+    masters.kubectl("m1").run(&secret).unwrap();
+    masters.record_writes();
     let before = Before {
         container: run_pod(masters, "m1", "before"),
-        token: token.unwrap().stdout.trim().to_owned(),
     };
     let key = masters.run_expecting(0, &words("snapshot keygen backup.key -o json"));
     let key = json(&key.stdout);
@@ -142,12 +134,7 @@ pub(super) fn is_back(masters: &Masters, before: &Before, nodes: &[&str]) {
         container_of(masters, through, "before").unwrap(),
         before.container
     );
-    let server = format!("--server=https://{}:6443", masters.host(through).address());
-    let token = format!("--token={}", before.token);
-    let get = "kubectl --kubeconfig=/dev/null --certificate-authority=/etc/kubernetes/pki/ca.crt \
-               get secret old -o jsonpath={.data.a}";
-    let get = [words(get), vec![&server, &token]].concat();
-    assert_eq!(masters.host(through).check(&get).unwrap().stdout, "Yg==");
+    masters.assert_works();
     run_pod(masters, through, "after");
     masters.run_expecting(0, &["status"]);
 }

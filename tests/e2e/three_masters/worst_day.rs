@@ -78,7 +78,7 @@ fn damaged_data_is_restored(masters: &Masters) -> u64 {
     });
     let start = Instant::now();
     let page = "emergency/restore.md";
-    follow(masters, page, "restore");
+    follow(masters, page, "restore backups/");
     let took = served_by_all(masters, "saved", start);
     assert!(!has(masters, "m1", "unsaved"));
     follow(masters, page, "status");
@@ -160,5 +160,6 @@ fn served_by_all(masters: &Masters, object: &str, start: Instant) -> u64 {
     }
     let took = start.elapsed().as_secs();
     masters.wait_healthy();
+    masters.assert_works();
     took
 }
