@@ -12,6 +12,7 @@ use etcdha_plan::{Options, Request};
 use etcdha_workflow::run::Invocation;
 
 use super::change::StateArgs;
+use super::snapshot::TypedMoment;
 
 /// Flags that set credentials or presentation, not what a command changes. Their variables are not
 /// recorded: a resumed command takes them from the environment of `resume`.
@@ -113,6 +114,11 @@ fn options(command: &Command, matches: &ArgMatches, source: ValueSource) -> Opti
 }
 
 fn values(arg: &Arg, matches: &ArgMatches) -> Vec<String> {
+    // `10 minutes ago` would be another moment by the time that a restore is resumed.
+    let moment = matches.try_get_one::<TypedMoment>(arg.get_id().as_str());
+    if let Some(exact) = moment.ok().flatten().and_then(|it| it.exact_text()) {
+        return vec![exact];
+    }
     let raw = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
     raw.map(|value| without_secrets(&value.to_string_lossy()))
         .collect()

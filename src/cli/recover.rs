@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_model::{NodeName, shell_word};
+use etcdha_model::{BackupSpec, NodeName, shell_word};
 use etcdha_plan::Plan;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::cluster::recover::{
-    COMMAND, CollectError, Course, Disk, DiskCopies, EarlierRecovery, PastEvents,
+    BackupPlaces, COMMAND, CollectError, Course, Disk, DiskCopies, EarlierRecovery, PastEvents,
     RecoveryObservation, Rescue, RescueEvents, Rescued, check_disks, collect, course,
     ensure_no_v2_keys, observe, unused_name,
 };
@@ -19,6 +19,7 @@ use etcdha_workflow::cluster::restore::{
 use etcdha_workflow::hosts::etcd_access::without_members;
 use etcdha_workflow::snapshot::drill::{EtcdProgram, find_program};
 use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
+use etcdha_workflow::snapshot::source::BackupDetails;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
@@ -30,12 +31,14 @@ use crate::cli::member::CommonArgs;
 use crate::cli::output::{Output, elapsed, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::{ClusterRestore, SavedReport, ensure_members_remain, save_unreported};
+use crate::cli::snapshot::{
+    ClusterRestore, SavedReport, USUAL_DIRECTORY, ensure_members_remain, list_declared_stores,
+    save_unreported,
+};
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
 const SCRATCH: &str = "/var/tmp";
-const BACKUPS: &str = "/var/backups/etcd";
 
 /// Bring back a cluster without a quorum from its members' disks
 ///
@@ -50,7 +53,7 @@ const BACKUPS: &str = "/var/backups/etcd";
 ///   $ etcdha recover
 ///   $ etcdha recover --without m2,m3
 ///
-/// Exit codes: 0 done, 1 failed, 3 refused, 4 partly applied
+/// Exit codes: 0 done, 1 failed, 3 refused, 4 partly applied, 5 a node has not come back
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RecoverArgs {
@@ -78,11 +81,12 @@ pub(super) struct RecoverArgs {
     )]
     scratch: PathBuf,
 
-    /// Directory with backups to compare the result with, on this machine or on the members' hosts
+    /// Directory with backups to compare the result with, on this machine or on the members' hosts.
+    /// The location of backup: in the cluster file is searched too
     #[arg(
         long,
         value_name = "DIR",
-        default_value = BACKUPS,
+        default_value = USUAL_DIRECTORY,
         help_heading = "Target"
     )]
     backups: PathBuf,
@@ -151,7 +155,7 @@ pub(in crate::cli) fn recover_all(
         file: session.run.state().join("rescued.db"),
         program: None,
         scratch: SCRATCH.into(),
-        backups: BACKUPS.into(),
+        backups: USUAL_DIRECTORY.into(),
         without: Vec::new(),
         started_empty: Vec::new(),
         save_only: false,
@@ -184,7 +188,8 @@ fn recover(
     let observation = block_on(observe(&spec, &args.started_empty, &backups, &access))??;
     observing.done();
     let lost = (!args.save_only).then_some(args.without.as_slice());
-    let course = course(&spec, &observation, earlier, lost, &args.backups);
+    let places = backup_places(args, &spec, output);
+    let course = course(&spec, &observation, earlier, lost, &places);
     if !matches!(course, Ok(Course::Nothing | Course::Resume(..))) {
         for (node, why) in &observation.lost {
             output.note(if observation.unreachable.contains(node) {
@@ -219,7 +224,7 @@ fn recover(
                 copies: &copies,
                 past: past.map_err(receipt_error)?,
                 backup: backup.as_ref(),
-                backups: &args.backups,
+                backups: &places,
                 program,
                 file: recovery.destination(&copies)?,
                 wait: args.wait,
@@ -333,11 +338,13 @@ impl Recovery<'_> {
             spec: self.spec.clone(),
             snapshot: rescued.file.clone(),
             opened: None,
+            backup: BackupDetails::default(),
             without,
             bump: DEFAULT_BUMP,
             skip_hash_check: false,
             allow_newer: false,
             replace_running: false,
+            from_other_cluster: false,
             last_writes: Some(self.last_writes.clone()),
             wait_seconds: self.args.wait.as_secs(),
             kubeconfig: self.args.kubernetes.kubeconfig.clone(),
@@ -375,5 +382,19 @@ impl RescueEvents for Recovery<'_> {
 
     async fn save(&self, request: &SaveRequest, access: &ClusterAccess) -> Result<Saved, CliError> {
         save_unreported(request, access, self.output).await
+    }
+}
+
+/// Returns where backups are looked for. A store that can't be read must not hold a recovery up.
+fn backup_places(args: &RecoverArgs, spec: &Cluster, output: &Output) -> BackupPlaces {
+    let declared = spec.backup.as_ref();
+    let mut locations = declared.into_iter().flat_map(BackupSpec::locations);
+    let directory = match locations.find_map(|location| location.path()) {
+        Some(path) if args.backups.as_os_str() == USUAL_DIRECTORY => path.to_owned(),
+        _ => args.backups.clone(),
+    };
+    BackupPlaces {
+        directory,
+        in_stores: declared.map_or_else(Vec::new, |it| list_declared_stores(it, output)),
     }
 }

@@ -42,6 +42,9 @@ pub struct ControlPlaneFacts {
     pub config_maps: Vec<(ConfigMap, Option<Endpoint>)>,
     /// Workers of the cluster file whose Nodes are not ready.
     pub unready_workers: Vec<NodeName>,
+    /// Workers of the cluster file that have joined the cluster, and have no Node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers_without_node: Vec<NodeName>,
     /// The Nodes that the cluster file does not name.
     pub undeclared_nodes: Vec<ListedNode>,
     /// The nodes on which a proxy that `apply` has installed does not run, each with these units.

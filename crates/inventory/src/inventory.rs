@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use etcdha_clients::etcd::{ClusterView, Consistency, V2Contents};
+use etcdha_formats::snapshot::history::KubeSystem;
+use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_model::Revision;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal};
@@ -100,6 +102,9 @@ pub struct EtcdDetails {
     pub cluster_versions: BTreeMap<MemberId, Fact<(u64, u64)>>,
     /// It is absent if no member shows a key, which does not prove that there is none.
     pub v2_contents: Fact<V2Contents>,
+    /// The namespace that identifies Kubernetes' data. It is read only if a schedule has saved one.
+    #[serde(skip_serializing_if = "Fact::is_not_collected")]
+    pub kube_system: Fact<KubeSystem>,
     /// True if etcdha has logged in with a password, as other clients then do.
     pub uses_password: bool,
     #[serde(skip)]
@@ -159,6 +164,14 @@ impl Inventory {
 
     pub fn host_mut(&mut self, name: &NodeName) -> Option<&mut HostFacts> {
         self.hosts.iter_mut().find(|host| host.name == *name)
+    }
+
+    /// Returns the last run of each host's snapshot schedule.
+    pub fn runs_of_schedules(&self) -> impl Iterator<Item = &LastRun> {
+        let schedules = self.hosts.iter().map(|host| &host.schedules);
+        let schedules = schedules.chain([&self.operator.schedules]);
+        let schedules = schedules.filter_map(Fact::known).flatten();
+        schedules.filter_map(|schedule| schedule.last_run.as_ref())
     }
 
     /// Returns the apiservers that were asked.

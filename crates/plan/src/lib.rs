@@ -35,8 +35,8 @@ pub use receipt::{
 pub use remote_keys::{generate as generate_key, parse_key};
 pub use remote_steps::{AgentState, client_writes, data_damage, v2_keys};
 pub use step::{
-    CreatedFile, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile, Reversibility,
-    Step, StepError, VotersAfter,
+    CreatedFile, DataReplacement, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile,
+    Reversibility, Step, StepError, VotersAfter,
 };
 pub use steps::FirstSegment;
 pub use steps::{

@@ -21,6 +21,8 @@ pub struct Plan {
     pub command: String,
     /// One line: the plan's purpose and the cluster's state.
     pub headline: String,
+    /// What takes the place of the cluster's data, if the plan replaces that.
+    pub replacement: Option<DataReplacement>,
     /// The steps, in order.
     pub steps: Vec<Step>,
     /// The checks that passed on the real state, never on a predicted one.
@@ -38,6 +40,15 @@ pub struct Plan {
     pub title: Option<String>,
     /// The phases, if it was joined from several plans.
     pub phases: Vec<PlanPhase>,
+}
+
+/// What the operator must know first about a plan that replaces a cluster's data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataReplacement {
+    /// A sentence that says whose data it is, and from which moment.
+    pub source: String,
+    /// What will be lost, such as `3 revisions after the snapshot`. It is `None` if no write is.
+    pub loss: Option<String>,
 }
 
 /// A part of a joined plan.
@@ -316,6 +327,16 @@ pub enum Outcome {
         /// Deviations from what was requested.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         notes: Vec<String>,
+    },
+    /// Objects were to be removed from a store.
+    RemovedFromStore {
+        /// Why one of them is still there. That stops no other removal.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        problem: Option<String>,
+        /// True if the problem is a lock, which will end by itself.
+        is_locked: bool,
+        /// True if the bucket keeps the removed objects as earlier versions.
+        is_only_hidden: bool,
     },
     /// A member was restored.
     Restored {

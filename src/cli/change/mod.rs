@@ -105,7 +105,10 @@ impl<'a> Change<'a> {
             1 => "Apply this step".to_owned(),
             steps => format!("Apply these {steps} steps"),
         };
-        if needs_consent_to_pause(&self.plan) {
+        let replacement = self.plan.replacement.as_ref();
+        if let Some(loss) = replacement.and_then(|it| it.loss.as_ref()) {
+            format!("{question}, which replace the cluster's data, and lose {loss}?")
+        } else if needs_consent_to_pause(&self.plan) {
             format!("{question}, although the cluster pauses meanwhile?")
         } else if self
             .plan

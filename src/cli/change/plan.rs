@@ -38,6 +38,8 @@ pub(super) fn document(plan: &Plan) -> v1::Plan<'_> {
     v1::Plan {
         command: &plan.command,
         headline: &plan.headline,
+        data: plan.replacement.as_ref().map(|it| it.source.as_str()),
+        loss: plan.replacement.as_ref().and_then(|it| it.loss.as_deref()),
         steps: steps
             .map(|(index, step)| v1::PlanStep {
                 number: index + 1,
@@ -57,6 +59,18 @@ pub(super) fn document(plan: &Plan) -> v1::Plan<'_> {
 pub(super) fn print_headline(page: &mut Page, plan: &Plan) {
     let label = Style::Strong.paint("Plan:");
     page.line(format!("{label} {}", sanitize(&plan.headline)));
+    let Some(replacement) = &plan.replacement else {
+        return;
+    };
+    page.remark(
+        &Style::Strong.paint("Data:"),
+        &sanitize(&replacement.source),
+    );
+    let loss = match &replacement.loss {
+        Some(loss) => format!("{loss} will be lost."),
+        None => "none, since the cluster has no write that the backup lacks.".to_owned(),
+    };
+    page.remark(&Style::Strong.paint("Loss:"), &sanitize(&loss));
 }
 
 pub(super) fn print_checked(page: &mut Page, plan: &Plan) {

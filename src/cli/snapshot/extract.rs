@@ -7,6 +7,7 @@ use etcdha_model::counted;
 use etcdha_workflow::snapshot::files::{EXTRACTED_SNAPSHOT, ensure_new, extract};
 use serde::Serialize;
 
+use super::selection::Purpose;
 use super::source::{self, SourceArgs};
 use crate::cli::args::is_stdout;
 use crate::cli::error::{CliError, Outcome};
@@ -14,6 +15,7 @@ use crate::cli::etcd::observe_error;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, sanitize};
+use crate::cli::session::Session;
 
 /// Write a backup into a new directory, unpacked and decrypted
 ///
@@ -56,17 +58,15 @@ impl Report for v1::SnapshotExtraction {
     }
 }
 
-pub(super) fn run(args: &ExtractArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &ExtractArgs, session: &Session, output: &Output) -> Outcome {
     if is_stdout(&args.out) {
         let error = CliError::usage("--out: a backup is several files, and can't be printed");
         return Err(error.fix("name a new directory"));
     }
     ensure_new(&args.out).map_err(observe_error)?;
-    let opened = source::open(&args.source, output).and_then(|source| {
-        Ok((
-            source::open_best_files(&args.source, &source, output)?,
-            source,
-        ))
+    let opened = args.source.open(Purpose::Snapshot, session, output);
+    let opened = opened.and_then(|(backups, source)| {
+        Ok((source::open_best_files(&backups, &source, output)?, source))
     });
     let (files, source) = match opened {
         Ok(opened) => opened,

@@ -10,6 +10,7 @@ use super::source::SourceArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, count};
+use crate::cli::session::Session;
 
 /// Compute the HashKV of a snapshot, to compare it with a running member's
 ///
@@ -69,11 +70,12 @@ impl Report for HashKvReport {
     }
 }
 
-pub(super) fn run(args: &HashkvArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &HashkvArgs, session: &Session, output: &Output) -> Outcome {
     show(
         &args.source,
         |source| snapshot_hash_kv(source, args.rev),
         HashKvReport,
+        session,
         output,
     )
 }

@@ -10,6 +10,7 @@ use super::source::SourceArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, bytes, count, counted};
+use crate::cli::session::Session;
 
 /// Show what is in a snapshot: its keys, leases, alarms and members
 ///
@@ -203,7 +204,7 @@ fn members(found: &Inspection) -> Vec<v1::SnapshotMember> {
     members.collect()
 }
 
-pub(super) fn run(args: &InspectArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &InspectArgs, session: &Session, output: &Output) -> Outcome {
     let options = InspectOptions {
         depth: usize::from(args.depth),
         largest: usize::from(args.largest),
@@ -212,6 +213,7 @@ pub(super) fn run(args: &InspectArgs, output: &Output) -> Outcome {
         &args.source,
         |source| snapshot_inspect(source, options),
         InspectReport,
+        session,
         output,
     )
 }

@@ -2,12 +2,14 @@
 
 use clap::Args;
 use etcdha_formats::snapshot::SnapshotRecord;
+use etcdha_formats::snapshot::history::{Evidence, Relation};
 use etcdha_formats::snapshot::packing::UnsupportedFormat;
 use etcdha_model::SnapshotLocation;
-use etcdha_workflow::snapshot::store::{ListError, State, StoredSnapshot, list_with_segments};
+use etcdha_workflow::snapshot::store::{ListError, SnapshotListing, State, StoredSnapshot};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::backups::{Backups, declared_cluster};
 use super::periods::Periods;
 use super::store_args::{self, StoreArgs};
 use super::total_loss::Verdict;
@@ -15,7 +17,6 @@ use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, bytes, count, sanitize};
-use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
 /// List the snapshots in a directory or a store, oldest first
@@ -24,7 +25,8 @@ use crate::cli::session::Session;
 /// unproven (none could be compared), unrecorded (not saved by etcdha) or damaged (changed since it
 /// was saved). Snapshots are not read completely; use `snapshot verify` for that. Snapshots dated
 /// in the future are listed first. For a continuous backup, a second table shows the periods that
-/// can be restored, and the gaps between them.
+/// can be restored, and the gaps between them. CLUSTER also says if a snapshot is from before a restore
+/// or an empty start, or is of another cluster than the newest.
 ///
 /// Examples:
 ///   $ etcdha snapshot list /var/backups/etcd -o json | jq -r '.snapshots[-1].path'
@@ -34,9 +36,10 @@ use crate::cli::session::Session;
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ListArgs {
-    /// A directory, or s3://BUCKET/PREFIX
-    #[arg(value_name = "LOCATION", default_value = ".", value_parser = store_args::location_parser())]
-    place: SnapshotLocation,
+    /// A directory, NODE:/PATH or s3://BUCKET/PREFIX [default: this directory if it has snapshots,
+    /// else the location of backup: in the cluster file]
+    #[arg(value_name = "LOCATION", value_parser = store_args::listed_location_parser())]
+    place: Option<SnapshotLocation>,
 
     #[command(flatten)]
     store: StoreArgs,
@@ -44,6 +47,8 @@ pub(super) struct ListArgs {
 
 struct SnapshotList {
     snapshots: Vec<StoredSnapshot>,
+    /// How each snapshot relates to the newest.
+    relations: Vec<Relation>,
     others: Vec<(String, Option<UnsupportedFormat>)>,
     periods: Periods,
     /// The verdict on the newest snapshot.
@@ -54,8 +59,9 @@ impl Report for SnapshotList {
     const KIND: &'static str = "SnapshotList";
 
     fn document(&self) -> impl Serialize {
+        let related = self.snapshots.iter().zip(&self.relations);
         v1::SnapshotList {
-            snapshots: self.snapshots.iter().map(item).collect(),
+            snapshots: related.map(|(stored, it)| item(stored, *it)).collect(),
             periods: self.periods.periods(),
             gaps: self.periods.gaps(),
             total_loss: self.total_loss.as_ref().map(Verdict::document),
@@ -77,8 +83,8 @@ impl Report for SnapshotList {
         }
         let header = ["TAKEN", "FILE", "CLUSTER", "REVISION", "SIZE", "STATE"];
         let mut table = Table::new(header).wide(["PACKED", "FROM", "ETCD", "HASHKV", "SHA256"]);
-        for stored in &self.snapshots {
-            table.row(cells(stored));
+        for (stored, relation) in self.snapshots.iter().zip(&self.relations) {
+            table.row(cells(stored, *relation));
         }
         page.table(&table);
         self.periods.page(page);
@@ -104,12 +110,16 @@ impl SnapshotList {
     }
 }
 
-fn cells(stored: &StoredSnapshot) -> [String; 11] {
+fn cells(stored: &StoredSnapshot, relation: Relation) -> [String; 11] {
     let record = stored.record.as_ref();
     let name = stored.location.name();
     let cluster = record.map(|record| {
         let cluster = &record.cluster;
-        cluster.name.clone().unwrap_or_else(|| cluster.id.clone())
+        let name = cluster.name.as_ref().unwrap_or(&cluster.id);
+        match relation {
+            Relation::SameHistory | Relation::Unknown => name.clone(),
+            other => format!("{name} ({other})"),
+        }
     });
     let revision = record.map(|record| count(u64::try_from(record.revision).unwrap_or(0)));
     let state = stored.state.to_string();
@@ -157,7 +167,7 @@ pub(super) fn time(at: Timestamp) -> String {
 }
 
 /// Converts a stored snapshot to its JSON form.
-pub(super) fn item(stored: &StoredSnapshot) -> v1::SnapshotItem {
+pub(super) fn item(stored: &StoredSnapshot, relation: Relation) -> v1::SnapshotItem {
     let (state, problem) = match &stored.state {
         State::Proven => ("proven", None),
         State::Unproven => ("unproven", None),
@@ -170,14 +180,26 @@ pub(super) fn item(stored: &StoredSnapshot) -> v1::SnapshotItem {
         size_bytes: stored.size,
         state: state.to_owned(),
         problem,
+        history: relation.as_str(),
         record: stored.record.clone(),
     }
 }
 
-/// Warns about snapshots that are dated in the future.
-pub(super) fn warn_of_future_dates(found: &[StoredSnapshot], now: Timestamp, output: &Output) {
-    let ahead = found.iter().filter(|stored| stored.is_future_dated(now));
-    let names: Vec<_> = ahead.map(|stored| stored.location.name()).collect();
+/// Says that the cluster has started empty. `lost` is the last snapshot from before that.
+pub(super) fn started_empty(lost: &Evidence) -> String {
+    let revision = lost.revision.unwrap_or_default();
+    format!(
+        "the cluster has lost its data and has started empty since the snapshot of {} (revision \
+         {revision}); to get that data back: etcdha restore --before-empty-start",
+        time(lost.time.unwrap_or_default())
+    )
+}
+
+/// Warns about snapshots and segments that are dated in the future.
+pub(super) fn warn_of_future_dates(found: &SnapshotListing, now: Timestamp, output: &Output) {
+    let ahead = found.snapshots.iter().filter(|it| it.is_future_dated(now));
+    let names = ahead.map(|stored| stored.location.name());
+    let names: Vec<_> = names.chain(found.future_segments.clone()).collect();
     let (Some(first), more) = (names.first(), names.len().saturating_sub(1)) else {
         return;
     };
@@ -203,15 +225,42 @@ pub(super) fn list_error(error: ListError) -> CliError {
     }
 }
 
+/// Without a location, the command has always listed the working directory, and still does so if there
+/// is anything to list or nothing is declared.
+fn find(args: &ListArgs, session: &Session) -> Result<(Backups, SnapshotListing), CliError> {
+    let list = |place: Option<&SnapshotLocation>| {
+        let backups = Backups::find(place, &args.store, session)?;
+        let found = backups.list(true)?;
+        Ok::<_, CliError>((backups, found))
+    };
+    if let Some(place) = &args.place {
+        return list(Some(place));
+    }
+    let here = list(Some(&std::path::absolute(".")?.into()))?;
+    let Some(backup) = declared_cluster(session).and_then(|spec| spec.backup) else {
+        return Ok(here);
+    };
+    if here.1.snapshots.is_empty() {
+        return list(None);
+    }
+    session.output().warn(sanitize(&format!(
+        "these are the snapshots in this directory; for the cluster's backups: etcdha snapshot list {}",
+        backup.location
+    )));
+    Ok(here)
+}
+
 pub(super) fn run(args: &ListArgs, session: &Session, output: &Output) -> Outcome {
-    let store = args.store.access([&args.place])?;
+    let (backups, found) = find(args, session)?;
     let now = Timestamp::now();
-    let found = block_on(list_with_segments(&args.place, store.as_ref(), now))?;
-    let found = found.map_err(list_error)?;
-    let periods = Periods::of(&found, now);
+    let (periods, relations) = (Periods::of(&found, now), found.relations(now));
+    warn_of_future_dates(&found, now, output);
+    let lost = found.last_before_empty_start(now);
+    if let Some(record) = lost.and_then(|stored| stored.record.as_ref()) {
+        output.warn(started_empty(&Evidence::of_record(record)));
+    }
     let others = found.others;
     let snapshots = found.snapshots;
-    warn_of_future_dates(&snapshots, now, output);
     let damaged = |stored: &StoredSnapshot| matches!(stored.state, State::Damaged(_));
     let code = if snapshots.iter().any(damaged) {
         ExitCode::Problems
@@ -220,9 +269,10 @@ pub(super) fn run(args: &ListArgs, session: &Session, output: &Output) -> Outcom
     };
     let total_loss = snapshots
         .last()
-        .map(|it| Verdict::of_listed(it, &args.store, session));
+        .map(|it| Verdict::of_listed(it, &backups, session));
     output.emit(&SnapshotList {
         snapshots,
+        relations,
         others,
         periods,
         total_loss,

@@ -1,5 +1,7 @@
 //! `etcdha snapshot`: one file per subcommand.
 
+mod backups;
+mod before_delete;
 mod drill;
 mod extract;
 mod hashkv;
@@ -7,27 +9,32 @@ mod inspect;
 mod keygen;
 mod list;
 mod moment;
+mod moment_args;
 mod pack_args;
 mod periods;
 mod prune;
 mod restore;
 mod save;
 mod schedule;
+mod selection;
 mod source;
 mod status;
 mod store_args;
 mod total_loss;
 mod verify;
 
+pub(super) use backups::{USUAL_DIRECTORY, list_declared_stores};
 use clap::{Args, Subcommand};
 use etcdha_model::{RefusalId, shell_word};
 use etcdha_workflow::Refusal;
 use etcdha_workflow::snapshot::inspect::SnapshotReadError;
 use etcdha_workflow::snapshot::source::Source;
+pub(super) use moment_args::TypedMoment;
 pub(super) use restore::{
     ClusterRestore, RestoreClusterArgs, ensure_members_remain, restore_cluster,
 };
 pub(super) use save::{SavedReport, save_unreported};
+use selection::Purpose;
 use source::SourceArgs;
 
 use super::error::{CliError, Outcome};
@@ -65,16 +72,16 @@ enum SnapshotCommand {
 pub(super) fn run(args: &SnapshotArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
         SnapshotCommand::Drill(args) => drill::run(args, session, output),
-        SnapshotCommand::Extract(args) => extract::run(args, output),
-        SnapshotCommand::Hashkv(args) => hashkv::run(args, output),
-        SnapshotCommand::Inspect(args) => inspect::run(args, output),
+        SnapshotCommand::Extract(args) => extract::run(args, session, output),
+        SnapshotCommand::Hashkv(args) => hashkv::run(args, session, output),
+        SnapshotCommand::Inspect(args) => inspect::run(args, session, output),
         SnapshotCommand::Keygen(args) => keygen::run(args, output),
         SnapshotCommand::List(args) => list::run(args, session, output),
         SnapshotCommand::Prune(args) => prune::run(args, session, output),
         SnapshotCommand::Save(args) => save::run(args, session, output),
         SnapshotCommand::Schedule(args) => schedule::run(args, session, output),
         SnapshotCommand::Restore(args) => restore::run(args, session, output),
-        SnapshotCommand::Status(args) => status::run(args, output),
+        SnapshotCommand::Status(args) => status::run(args, session, output),
         SnapshotCommand::Verify(args) => verify::run(args, session, output),
     }
 }
@@ -85,10 +92,11 @@ fn show<T, R: Report>(
     source: &SourceArgs,
     read: impl FnOnce(&Source) -> Result<T, SnapshotReadError>,
     report: impl FnOnce(T) -> R,
+    session: &Session,
     output: &Output,
 ) -> Outcome {
-    let source = match source::open(source, output) {
-        Ok(source) => source,
+    let source = match source.open(Purpose::Snapshot, session, output) {
+        Ok((_, source)) => source,
         Err(open_error) => return open_error.end(output),
     };
     match read(&source) {

@@ -2,13 +2,14 @@
 
 use etcdha_formats::snapshot::segments::{At, Choice, Period, choose};
 use etcdha_model::SnapshotLocation;
-use etcdha_workflow::snapshot::continuous::{Built, MomentError, build};
-use etcdha_workflow::snapshot::source::{Source, SourceRequest};
+pub(super) use etcdha_workflow::snapshot::continuous::Built;
+use etcdha_workflow::snapshot::continuous::{MomentError, SegmentFault, build};
+use etcdha_workflow::snapshot::source::{Source, SourceError, SourceRequest};
 use etcdha_workflow::snapshot::store::SnapshotListing;
 use jiff::{SignedDuration, Timestamp};
 
 use super::list::time;
-use super::source::{OpenError, open_at, source_error};
+use super::source::{OpenError, fetch_and_unpack};
 use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, sanitize};
@@ -20,11 +21,19 @@ const MAX_BASES: usize = 3;
 /// A follower that is connected knows the time of a revision more exactly than this.
 const USUAL_UNCERTAINTY: SignedDuration = SignedDuration::from_secs(5);
 
+/// What happens if the snapshot that a moment is best built on can't be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fallback {
+    OlderSnapshots,
+    None,
+}
+
 /// `found` is what the location of `request` holds.
 pub(super) fn open(
     request: &SourceRequest,
     found: &SnapshotListing,
     at: At,
+    fallback: Fallback,
     output: &Output,
 ) -> Result<Source, OpenError> {
     let periods = found.periods(Timestamp::now());
@@ -32,8 +41,25 @@ pub(super) fn open(
     if at == At::Latest {
         warn_of_lost_revisions(&periods, choice.period, output);
     }
+    let built = build_choice(request, found, choice, fallback, output)?;
+    describe(&built, choice.stop.time, output);
+    Ok(built.source)
+}
+
+/// Builds a moment on the best snapshot that can be used.
+pub(super) fn build_choice(
+    request: &SourceRequest,
+    found: &SnapshotListing,
+    choice: Choice<'_, '_>,
+    fallback: Fallback,
+    output: &Output,
+) -> Result<Built, OpenError> {
+    let attempts = match fallback {
+        Fallback::OlderSnapshots => MAX_BASES,
+        Fallback::None => 1,
+    };
     let mut first_error = None;
-    for base in choice.bases().into_iter().take(MAX_BASES) {
+    for base in choice.bases().into_iter().take(attempts) {
         let location = &found.snapshots[base.index].location;
         let built = match build_on(request, location, base.moment.revision, choice, output) {
             Ok(built) => built,
@@ -49,8 +75,7 @@ pub(super) fn open(
                 "an older snapshot leads to the same revision: {why}"
             ));
         }
-        describe(&built, at, output);
-        return Ok(built.source);
+        return Ok(built);
     }
     let none = || CliError::failed(format!("{} holds no snapshot", request.location)).into();
     Err(first_error.unwrap_or_else(none))
@@ -82,11 +107,15 @@ fn build_on(
         location: location.clone(),
         ..request.clone()
     };
-    let base = match open_at(&of_base, output) {
-        Ok(base) => base,
-        Err(error) if error.is_damage => return Err(Failure::OfBase(error)),
-        Err(error) => return Err(Failure::Other(error)),
-    };
+    let opened = fetch_and_unpack(&of_base, output).map_err(|it| Failure::Other(it.into()))?;
+    let base = opened.map_err(|error| {
+        // A store may withhold one object, such as one that it has moved to an archive.
+        if error.is_damage() || matches!(error, SourceError::Store(_) | SourceError::Missing(_)) {
+            Failure::OfBase(error.into())
+        } else {
+            Failure::Other(error.into())
+        }
+    })?;
     let progress = output.progress(format!("apply segments to {}", sanitize(&location.name())));
     progress.length(choice.stop.revision.abs_diff(revision));
     let reached = |reached: i64| progress.position(reached.abs_diff(revision));
@@ -104,39 +133,46 @@ fn build_on(
 }
 
 fn failure(error: MomentError, base: i64) -> Failure {
+    let is_of_base = match &error {
+        MomentError::Source(_) => false,
+        MomentError::Base { .. } => true,
+        // If nothing continues a snapshot, it may be the one that does not belong.
+        MomentError::Segments { good, fault, .. } => {
+            *good == base && *fault == SegmentFault::Damaged
+        }
+    };
+    if is_of_base {
+        Failure::OfBase(open_error(error))
+    } else {
+        Failure::Other(open_error(error))
+    }
+}
+
+pub(super) fn open_error(error: MomentError) -> OpenError {
     let shown = CliError::failed(error.to_string());
     match error {
-        MomentError::Source(error) => Failure::Other(OpenError {
-            is_damage: error.is_damage(),
-            error: source_error(error),
-        }),
-        MomentError::Base { .. } => Failure::OfBase(OpenError {
+        MomentError::Source(error) => error.into(),
+        MomentError::Base { .. } => OpenError {
             error: shown.fix("take another snapshot, or another copy of this one"),
             is_damage: true,
-        }),
-        MomentError::Segments {
-            good, is_locked, ..
-        } => {
-            let shown = if is_locked {
-                shown.fix("name a file that has the secret key of the segments: --identity FILE")
-            } else {
-                shown
+        },
+        MomentError::Segments { good, fault, .. } => {
+            let shown = match fault {
+                SegmentFault::Encrypted => shown
+                    .fix("name a file that has the secret key of the segments: --identity FILE"),
+                SegmentFault::Unavailable => shown.fix("make it readable, and run this again"),
+                SegmentFault::Damaged => shown,
             };
-            let error = OpenError {
+            OpenError {
                 error: shown.fix(format!("to go without the later writes: --at {good}")),
-                is_damage: !is_locked,
-            };
-            // If nothing continues a snapshot, it may be the one that does not belong.
-            if good == base && !is_locked {
-                Failure::OfBase(error)
-            } else {
-                Failure::Other(error)
+                is_damage: fault == SegmentFault::Damaged,
             }
         }
     }
 }
 
-fn describe(built: &Built, at: At, output: &Output) {
+/// Says which moment was built. `time_asked` is the time that the operator has named.
+pub(super) fn describe(built: &Built, time_asked: Option<Timestamp>, output: &Output) {
     for why in &built.skipped {
         output.warn(format!(
             "{}; another follower has the same revisions",
@@ -154,7 +190,7 @@ fn describe(built: &Built, at: At, output: &Output) {
         sanitize(&base)
     ));
     output.note(proof);
-    if let (At::Time(wanted), Some(next)) = (at, built.next)
+    if let (Some(wanted), Some(next)) = (time_asked, built.next)
         && wanted.duration_since(next.since) > USUAL_UNCERTAINTY
     {
         output.warn(format!(

@@ -72,7 +72,14 @@ impl Periods {
         let mut table = Table::new(["FROM", "UNTIL", "FIRST", "LAST", "SIZE", "PERIOD"]);
         for (start, end, state, size) in rows {
             let [first, last] = [start, end].map(|it| count(it.revision.unsigned_abs()));
-            table.row([time(start.time), time(end.time), first, last, size, state]);
+            table.row([
+                time(start.time),
+                exact_time(end.time),
+                first,
+                last,
+                size,
+                state,
+            ]);
         }
         page.blank();
         page.table(&table);
@@ -85,4 +92,9 @@ fn moment(moment: Moment) -> v1::BackupMoment {
         revision: moment.revision,
         time: moment.time.to_string(),
     }
+}
+
+/// Keeps the fraction of the second, so that `--at` with the end of a period includes its last write.
+fn exact_time(at: Timestamp) -> String {
+    at.strftime("%Y-%m-%d %H:%M:%S%.fZ").to_string()
 }

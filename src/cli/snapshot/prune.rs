@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::s3::S3Access;
-use etcdha_formats::snapshot::Retention;
+use etcdha_formats::snapshot::{Reason, Retention};
 use etcdha_model::{SnapshotLocation, parse_duration};
-use etcdha_plan::Context;
+use etcdha_plan::{Action, Context, Step};
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot::store::{
@@ -15,6 +15,7 @@ use etcdha_workflow::snapshot::store::{
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
+use super::backups::named_or_declared_store;
 use super::list::{item, list_error, time, warn_of_future_dates};
 use super::store_args::{self, StoreArgs};
 use crate::cli::args::ChangeArgs;
@@ -22,28 +23,29 @@ use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table};
+use crate::cli::output::{Output, Page, Report, Table, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
 /// Remove old snapshots, never the newest good one
 ///
 /// Each --keep rule keeps the newest snapshot of each of the last N periods (UTC) that have one.
-/// All others are deleted. Clusters are counted separately. These are always kept: the newest good
-/// snapshot of each cluster, damaged ones, those that etcdha did not save, and those dated in the
-/// future. Segments of a continuous backup are kept from the oldest snapshot of --keep-last on.
+/// All others are deleted. Each history is counted separately, so the last snapshots from before an
+/// empty start stay. These are always kept: the newest good snapshot of each history, damaged ones,
+/// those that etcdha did not save, and those dated in the future. Segments of a continuous backup are
+/// kept from the oldest snapshot of --keep-last on.
 ///
 /// Examples:
 ///   $ etcdha snapshot prune /var/backups/etcd --keep-last 6 --keep-daily 14 --keep-weekly 8
 ///   $ etcdha snapshot prune s3://etcd-backups/prod --keep-daily 30
 ///
-/// Exit codes: 0 done or nothing to do, 3 refused or declined
+/// Exit codes: 0 done or nothing to do, 1 something could not be removed, 3 refused or declined
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct PruneArgs {
-    /// A directory, or s3://BUCKET/PREFIX
+    /// A directory, or s3://BUCKET/PREFIX [default: the store of backup: in the cluster file]
     #[arg(value_name = "LOCATION", value_parser = store_args::location_parser())]
-    place: SnapshotLocation,
+    place: Option<SnapshotLocation>,
 
     #[command(flatten)]
     keep: KeepArgs,
@@ -56,6 +58,11 @@ pub(super) struct PruneArgs {
         help_heading = "Behaviour"
     )]
     uploads_older_than: Duration,
+
+    /// Remove all backups of data that the cluster has lost to an empty start, because it is meant to
+    /// be a new cluster
+    #[arg(long, help_heading = "Behaviour")]
+    remove_before_empty_start: bool,
 
     #[command(flatten)]
     change: ChangeArgs,
@@ -115,7 +122,7 @@ impl Report for PruneReport {
 
     fn document(&self) -> impl Serialize {
         let evaluated = self.0.iter().map(|evaluated| v1::PrunedSnapshot {
-            snapshot: item(&evaluated.stored),
+            snapshot: item(&evaluated.stored, evaluated.relation()),
             removed: evaluated.is_ours && evaluated.reasons.is_empty(),
             reasons: evaluated.reasons.iter().map(ToString::to_string).collect(),
         });
@@ -140,9 +147,11 @@ impl Report for PruneReport {
 }
 
 pub(super) fn run(args: &PruneArgs, session: &Session, output: &Output) -> Outcome {
-    let store = args.store.access([&args.place])?;
+    let place = named_or_declared_store(args.place.as_ref(), session)?;
+    let store = args.store.completed(session, [&place]).access([&place])?;
     let request = PruneRequest {
-        directory: args.place.clone(),
+        directory: place,
+        removes_lost_data: args.remove_before_empty_start,
         retention: args.keep.retention(),
         saved: Vec::new(),
         upload_age: args
@@ -165,7 +174,7 @@ pub(super) async fn prune(
 ) -> Outcome {
     let found = list_with_segments(&request.directory, store, request.now).await;
     let found = found.map_err(list_error)?;
-    warn_of_future_dates(&found.snapshots, request.now, output);
+    warn_of_future_dates(&found, request.now, output);
     let is_good = async |stored: &StoredSnapshot| is_good(stored, store, output).await;
     let pruning = plan(request, found, is_good).await;
     let pruning = pruning.map_err(CliError::refusal)?;
@@ -174,17 +183,72 @@ pub(super) async fn prune(
         store: store.cloned(),
         ..Context::default()
     };
+    let steps = pruning.plan.steps.clone();
     let change = Change {
         plan: pruning.plan,
         args,
         run,
         scope: Scope::local("snapshots"),
     };
-    let changed = change.run(context, output).await?;
-    if !matches!(changed, Changed::DryRun) && !args.dry_run {
-        output.emit(&PruneReport(pruning.decisions))?;
+    let mut decisions = pruning.decisions;
+    let failure = match change.run(context, output).await? {
+        Changed::Applied(applied) => {
+            note_leftovers(&steps, &applied.outcomes, &mut decisions, output)
+        }
+        Changed::Nothing if !args.dry_run => None,
+        Changed::Nothing | Changed::DryRun => return Ok(ExitCode::Done),
+    };
+    output.emit(&PruneReport(decisions))?;
+    failure.map_or(Ok(ExitCode::Done), Err)
+}
+
+/// Reports what a store has kept. Returns an error unless that is only what it has locked.
+fn note_leftovers(
+    steps: &[Step],
+    outcomes: &[etcdha_plan::Outcome],
+    decisions: &mut [PruneDecision],
+    output: &Output,
+) -> Option<CliError> {
+    let (mut failures, mut locked, mut has_versions) = (Vec::new(), Vec::new(), false);
+    for (step, outcome) in steps.iter().zip(outcomes) {
+        let etcdha_plan::Outcome::RemovedFromStore {
+            problem,
+            is_locked,
+            is_only_hidden,
+        } = outcome
+        else {
+            continue;
+        };
+        has_versions |= is_only_hidden;
+        let Some(problem) = problem else {
+            continue;
+        };
+        if let Action::RemoveSnapshot(removal) = &step.action
+            && let Some(kept) = decisions
+                .iter_mut()
+                .find(|it| it.stored.location == removal.path)
+        {
+            kept.reasons.push(Reason::NotRemovable);
+        }
+        if *is_locked {
+            locked.push(problem);
+        } else {
+            let fix = "check that the credentials may delete it, and run this again";
+            failures.push(CliError::failed(problem).fix(fix));
+        }
     }
-    Ok(ExitCode::Done)
+    if let Some(first) = locked.first() {
+        output.warn(sanitize(&format!(
+            "what the store has locked is left for a later run, such as this: {first}"
+        )));
+    }
+    if has_versions {
+        output.warn(
+            "the bucket keeps versions, so the removed objects still take space; to free it, give \
+             the bucket a lifecycle rule that expires noncurrent versions and delete markers",
+        );
+    }
+    CliError::all(failures)
 }
 
 /// Verifies the snapshot by reading all of it.

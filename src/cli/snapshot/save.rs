@@ -9,7 +9,7 @@ use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::packing::PackOptions;
-use etcdha_model::{ClientUrl, SnapshotLocation, counted, some_of};
+use etcdha_model::{BackupSpec, ClientUrl, SnapshotLocation, counted, some_of};
 use etcdha_workflow::snapshot::files::FileSources;
 use etcdha_workflow::snapshot::save::{
     Candidate, FailedMember, ObserveError, SaveError, SaveEvents, SavePlan, SaveRequest, Saved,
@@ -19,6 +19,7 @@ use etcdha_workflow::{Cluster, snapshot};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::backups::named_or_declared_store;
 use super::pack_args::PackArgs;
 use super::store_args::{self, StoreArgs};
 use crate::cli::args::EtcdArgs;
@@ -54,9 +55,10 @@ use crate::cli::session::Session;
 #[command(verbatim_doc_comment)]
 pub(super) struct SaveArgs {
     /// A new file, a directory or s3://BUCKET/PREFIX. In a directory, the file is named after the
-    /// cluster and the time. End a directory with / to have it created
+    /// cluster and the time. End a directory with / to have it created [default: the store of
+    /// backup: in the cluster file]
     #[arg(value_name = "PATH", value_parser = store_args::location_parser())]
-    path: SnapshotLocation,
+    path: Option<SnapshotLocation>,
 
     /// Put a copy into this directory or s3://BUCKET/PREFIX, too; may be repeated
     #[arg(long, value_name = "LOCATION", value_parser = store_args::location_parser(), help_heading = "Target")]
@@ -80,6 +82,7 @@ pub(super) struct SaveArgs {
 }
 
 pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcome {
+    let location = named_or_declared_store(args.path.as_ref(), session)?;
     let spec = cluster_source::load_optional(session)?;
     let mut flags = args.etcd.clone();
     if let Some(endpoint) = &args.endpoint
@@ -95,14 +98,17 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
         // If the given endpoint is reachable, it also provides the list of the other members.
         access.endpoints.insert(0, endpoint.clone());
     }
+    let places = || args.to.iter().chain([&location]);
+    let store = args.store.completed(session, places()).access(places())?;
+    let backup = spec.as_ref().and_then(|spec| spec.backup.as_ref());
     let request = SaveRequest {
-        location: args.path.clone(),
+        encoding: encoding(args, &location, backup, output)?,
+        location,
         copies: args.to.clone(),
-        encoding: args.pack.packing()?,
         files: file_sources(spec.as_ref(), session)?,
         scratch: args.pack.scratch.clone(),
         spares_etcd: false,
-        store: args.store.access(args.to.iter().chain([&args.path]))?,
+        store,
         endpoint: args.endpoint.clone(),
         cluster_name: spec.map(|cluster| cluster.spec.name),
         now: Timestamp::now(),
@@ -129,6 +135,42 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
             },
         )
     })?
+}
+
+/// A snapshot for a declared location is encrypted like the others there. Elsewhere it stays plain
+/// unless a flag says otherwise, because a script may hand it to etcdutl.
+fn encoding(
+    args: &SaveArgs,
+    location: &SnapshotLocation,
+    backup: Option<&BackupSpec>,
+    output: &Output,
+) -> Result<PackOptions, CliError> {
+    let mut options = args.pack.packing()?;
+    let Some(backup) = backup else {
+        return Ok(options);
+    };
+    if args.path.is_none() {
+        options.compression = options.compression.or(backup.compress);
+    }
+    if !options.recipients.is_empty() || backup.recipients.is_empty() {
+        return Ok(options);
+    }
+    if backup
+        .locations()
+        .any(|it| it.join("") == location.join(""))
+    {
+        let recipients = backup.recipients.iter().map(|text| text.parse());
+        options.recipients = recipients
+            .collect::<Result<_, _>>()
+            .map_err(|error| CliError::usage(format!("backup.recipients: {error}")))?;
+    } else {
+        output.warn(sanitize(&format!(
+            "this snapshot is not encrypted; to encrypt it like the declared backups, add \
+             --recipient {}",
+            backup.recipients.join(" --recipient ")
+        )));
+    }
+    Ok(options)
 }
 
 /// Returns where the files for a rebuild are found: on the cluster's hosts, or else on this one.

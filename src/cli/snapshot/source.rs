@@ -1,52 +1,39 @@
 //! Flags and code for opening a snapshot, shared by all commands that read one.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::snapshot::packing::UnpackError;
-use etcdha_formats::snapshot::segments::At;
 use etcdha_model::{RefusalId, SnapshotLocation, some_of};
 use etcdha_workflow::snapshot;
 use etcdha_workflow::snapshot::files::OpenedFiles;
-use etcdha_workflow::snapshot::inspect::COPY_INSTEAD;
 use etcdha_workflow::snapshot::source::{Source, SourceError, SourceProgress, SourceRequest};
-use etcdha_workflow::snapshot::store::{
-    SnapshotListing, StoredSnapshot, list_snapshots, list_with_segments,
-};
-use jiff::Timestamp;
 
-use super::list::{list_error, warn_of_future_dates};
-use super::moment;
+use super::backups::Backups;
+use super::moment_args::MomentArgs;
+use super::selection::{self, Purpose};
 use super::store_args::{self, StoreArgs};
 use crate::cli::error::CliError;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Progress, bytes, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// The snapshot, and the flags for reading one that is compressed, encrypted or in a store.
 #[derive(Args, Clone, Debug)]
 pub(super) struct SourceArgs {
-    /// A snapshot or a copy of a member's database, as a file or s3://BUCKET/KEY; it may be
-    /// compressed or encrypted. A directory or s3://BUCKET/PREFIX/ stands for its newest snapshot
-    #[arg(value_name = "FILE", required = true, value_parser = store_args::read_location_parser())]
+    /// A snapshot or a copy of a member's database, or a directory of backups: a path, NODE:/PATH or
+    /// s3://BUCKET/KEY. It may be compressed or encrypted [default: the location of backup: in the
+    /// cluster file, else /var/backups/etcd on its hosts]
+    #[arg(value_name = "FILE", value_parser = store_args::read_location_parser())]
     file: Option<SnapshotLocation>,
 
-    /// The moment of a continuous backup to use: a time such as 2026-02-03T14:05:00Z, a revision,
-    /// or latest
-    // ETCDHA_AT is the time of day of a schedule.
-    #[arg(
-        long,
-        value_name = "MOMENT",
-        env = "ETCDHA_AT_MOMENT",
-        help_heading = "Target"
-    )]
-    at: Option<At>,
-
+    #[command(flatten)]
+    pub(super) moment: MomentArgs,
     #[command(flatten)]
     unpack: UnpackArgs,
     #[command(flatten)]
-    pub(super) store: StoreArgs,
+    store: StoreArgs,
 }
 
 /// Flags for reading a compressed or encrypted snapshot.
@@ -67,23 +54,23 @@ impl SourceArgs {
         self.unpack.identity.is_some()
     }
 
-    pub(super) fn has_moment(&self) -> bool {
-        self.at.is_some()
+    pub(super) fn has_location(&self) -> bool {
+        self.file.is_some()
     }
 
-    /// Only `restore --files-only` may be given no location.
-    pub(super) fn location(&self) -> Result<&SnapshotLocation, CliError> {
-        let missing = || CliError::usage("no backup is named");
-        self.file.as_ref().ok_or_else(missing)
-    }
-
-    fn request(&self) -> Result<SourceRequest, CliError> {
-        Ok(SourceRequest {
-            location: self.location()?.clone(),
-            store: self.store.access([self.location()?])?,
-            identity: self.unpack.identity.clone(),
-            scratch: self.unpack.scratch.clone(),
-        })
+    /// Finds the backups and opens the chosen one, showing progress if it has to be fetched, decoded or
+    /// built.
+    pub(super) fn open(
+        &self,
+        purpose: Purpose,
+        session: &Session,
+        output: &Output,
+    ) -> Result<(Backups, Source), OpenError> {
+        let mut backups = Backups::find(self.file.as_ref(), &self.store, session)?;
+        backups.request.identity.clone_from(&self.unpack.identity);
+        backups.request.scratch.clone_from(&self.unpack.scratch);
+        let source = selection::open(&backups, &self.moment, purpose, output)?;
+        Ok((backups, source))
     }
 }
 
@@ -125,94 +112,31 @@ impl From<CliError> for OpenError {
     }
 }
 
-/// Opens the snapshot, showing progress if it has to be fetched, decoded or built.
-pub(super) fn open(args: &SourceArgs, output: &Output) -> Result<Source, OpenError> {
-    open_or(args, None, output)
-}
-
-/// Like [`open`], but a directory stands for the latest moment of its continuous backup.
-pub(super) fn open_latest(args: &SourceArgs, output: &Output) -> Result<Source, OpenError> {
-    open_or(args, Some(At::Latest), output)
-}
-
-/// `default` is the moment that a directory stands for; without one, it is the newest snapshot.
-fn open_or(args: &SourceArgs, default: Option<At>, output: &Output) -> Result<Source, OpenError> {
-    let mut request = args.request()?;
-    match (is_directory(&request.location), args.at) {
-        (false, None) => return open_at(&request, output),
-        (false, Some(at)) => return open_continued(request, at, output),
-        (true, _) => {}
+impl From<SourceError> for OpenError {
+    fn from(error: SourceError) -> Self {
+        Self {
+            is_damage: error.is_damage(),
+            error: source_error(error),
+        }
     }
-    let at = args.at.or(default);
-    let found = list(&request, at.is_some())?;
-    let newest = newest(&request.location, &found, output)?;
-    if let Some(at) = at.filter(|at| *at != At::Latest || may_be_continued(newest, &found)) {
-        return moment::open(&request, &found, at, output);
-    }
-    request.location = newest.location.clone();
-    output.note(format!(
-        "The newest is {}.",
-        sanitize(&request.location.to_string())
-    ));
-    open_at(&request, output)
-}
-
-fn is_directory(location: &SnapshotLocation) -> bool {
-    match location {
-        SnapshotLocation::Path(path) => path.is_dir(),
-        SnapshotLocation::Object(object) => object.key.is_empty() || object.key.ends_with('/'),
-    }
-}
-
-/// False if there are no segments. Also false if a damaged or foreign snapshot is later than all of
-/// them, because it must not be passed over silently.
-fn may_be_continued(newest: &StoredSnapshot, found: &SnapshotListing) -> bool {
-    let mut segments = found.timelines.iter().flat_map(|it| &it.segments);
-    let is_base = newest.as_base(Timestamp::now()).is_some();
-    segments.any(|segment| is_base || segment.name.until > newest.taken_at)
-}
-
-/// Opens a moment from the snapshot that was named and the segments beside it.
-fn open_continued(
-    mut request: SourceRequest,
-    at: At,
-    output: &Output,
-) -> Result<Source, OpenError> {
-    let (file, now) = (request.location.clone(), Timestamp::now());
-    request.location = match &file {
-        SnapshotLocation::Path(path) => Path::new(".").join(path).with_file_name("").into(),
-        SnapshotLocation::Object(object) => SnapshotLocation::Object(object.parent()),
-    };
-    let mut found = list(&request, true)?;
-    let is_named = |one: &StoredSnapshot| one.location.name() == file.name();
-    found
-        .snapshots
-        .retain(|one| is_named(one) && one.as_base(now).is_some());
-    if found.snapshots.is_empty() {
-        let what = format!("{file} is not an intact snapshot with a record, which --at needs");
-        let fix = "name the directory of the backup, or its prefix with a final slash";
-        return Err(CliError::usage(what).fix(fix).into());
-    }
-    moment::open(&request, &found, at, output)
 }
 
 /// Opens the files that were saved with a snapshot. Returns `None` if it has none.
 pub(super) fn open_files(
-    args: &SourceArgs,
+    backups: &Backups,
     source: &Source,
 ) -> Result<Option<OpenedFiles>, OpenError> {
-    open_files_at(&args.request()?, source)
+    Ok(block_on(snapshot::files::open(&backups.request, source))??)
 }
 
 /// Like [`open_files`], but if a directory was named, the files of an earlier snapshot in it may take
 /// the place of incomplete ones.
 pub(super) fn open_best_files(
-    args: &SourceArgs,
+    backups: &Backups,
     source: &Source,
     output: &Output,
 ) -> Result<Option<OpenedFiles>, OpenError> {
-    let request = args.request()?;
-    let own = open_files_at(&request, source)?;
+    let own = open_files(backups, source)?;
     let recorded = source.record.as_ref().and_then(|it| it.files.as_ref());
     let missing = some_of(
         recorded
@@ -220,12 +144,12 @@ pub(super) fn open_best_files(
             .flat_map(|it| &it.missing)
             .map(String::as_str),
     );
-    let may_be_replaced = !missing.is_empty() && is_directory(&request.location);
+    let may_be_replaced = !missing.is_empty() && backups.is_directory;
     let Some(incomplete) = own.as_ref().filter(|_| may_be_replaced) else {
         return Ok(own);
     };
-    let listing = list(&request, false)?;
-    let opening = snapshot::files::open_earlier(&request, &listing, source, incomplete);
+    let listing = backups.list(false)?;
+    let opening = snapshot::files::open_earlier(&backups.request, &listing, source, incomplete);
     let Some((earlier, files)) = block_on(opening)? else {
         return Ok(own);
     };
@@ -237,66 +161,16 @@ pub(super) fn open_best_files(
     Ok(Some(files))
 }
 
-/// Like [`open_files`], for a location that is already resolved.
-pub(super) fn open_files_at(
-    request: &SourceRequest,
-    source: &Source,
-) -> Result<Option<OpenedFiles>, OpenError> {
-    let opened = block_on(snapshot::files::open(request, source))?;
-    opened.map_err(|error| OpenError {
-        is_damage: error.is_damage(),
-        error: source_error(error),
-    })
-}
-
-/// Lists a directory or a prefix.
-fn list(request: &SourceRequest, with_segments: bool) -> Result<SnapshotListing, CliError> {
-    let (place, store, now) = (&request.location, request.store.as_ref(), Timestamp::now());
-    if let Some(data) = place.path().filter(|path| is_data_directory(path)) {
-        let what = format!(
-            "{} is an etcd data directory, not a snapshot",
-            data.display()
-        );
-        return Err(CliError::usage(what).fix(COPY_INSTEAD));
-    }
-    let found = if with_segments {
-        block_on(list_with_segments(place, store, now))?
-    } else {
-        block_on(list_snapshots(place, store, now))?
-    };
-    found.map_err(list_error)
-}
-
-/// Finds the newest snapshot of a listing. All must be of the same cluster.
-fn newest<'a>(
-    place: &SnapshotLocation,
-    found: &'a SnapshotListing,
-    output: &Output,
-) -> Result<&'a StoredSnapshot, CliError> {
-    warn_of_future_dates(&found.snapshots, Timestamp::now(), output);
-    let Some(newest) = found.snapshots.last() else {
-        return Err(CliError::failed(format!("{place} holds no snapshot"))
-            .fix("name the file, or see what is there: etcdha snapshot list LOCATION"));
-    };
-    let foreign = found.snapshots.iter().find(|other| {
-        let records = other.record.as_ref().zip(newest.record.as_ref());
-        records.is_some_and(|(one, other)| !one.cluster.may_be_same_as(&other.cluster))
-    });
-    if let Some(foreign) = foreign {
-        let names = [newest, foreign].map(|it| it.location.name()).join(" and ");
-        let what = format!("{place} holds snapshots of several clusters, such as {names}");
-        return Err(CliError::usage(what).fix("name the snapshot itself"));
-    }
-    Ok(newest)
-}
-
-/// True for `/var/lib/etcd`, and for the `member` within.
-fn is_data_directory(path: &Path) -> bool {
-    path.join(DATABASE).is_file() || path.join("snap/db").is_file()
-}
-
-/// Like [`open`], for a location that is already resolved.
+/// Opens one snapshot, showing progress.
 pub(super) fn open_at(request: &SourceRequest, output: &Output) -> Result<Source, OpenError> {
+    Ok(fetch_and_unpack(request, output)??)
+}
+
+/// Like [`open_at`], for a caller that tells errors apart. The outer error is an interruption.
+pub(super) fn fetch_and_unpack(
+    request: &SourceRequest,
+    output: &Output,
+) -> Result<Result<Source, SourceError>, CliError> {
     let mut shown = OpenProgress {
         output,
         place: request.location.to_string(),
@@ -307,20 +181,12 @@ pub(super) fn open_at(request: &SourceRequest, output: &Output) -> Result<Source
         shown.update(opening);
         !etcdha_host::interrupt::is_requested()
     }))?;
-    match opened {
-        Ok(source) => {
-            shown.switch_to(None);
-            Ok(source)
-        }
-        Err(error) => {
-            if let Some((_, progress)) = shown.running.take() {
-                progress.failed();
-            }
-            let is_damage = error.is_damage();
-            let error = source_error(error);
-            Err(OpenError { error, is_damage })
-        }
+    match shown.running.take() {
+        Some((_, progress)) if opened.is_ok() => progress.done(),
+        Some((_, progress)) => progress.failed(),
+        None => {}
     }
+    Ok(opened)
 }
 
 /// Shows the progress of opening a snapshot on stderr.

@@ -11,6 +11,7 @@ use super::source::SourceArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table};
+use crate::cli::session::Session;
 
 /// Show hash, revision, keys and size of a snapshot, as etcdutl does
 ///
@@ -103,14 +104,14 @@ fn si_bytes(bytes: u64) -> String {
     }
 }
 
-pub(super) fn run(args: &StatusArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
     let look = |source: &Source| {
         Ok(StatusReport {
             status: snapshot_status(source)?,
             is_copy: lacks_digest(source)?,
         })
     };
-    show(&args.source, look, |report| report, output)
+    show(&args.source, look, |report| report, session, output)
 }
 
 #[cfg(test)]

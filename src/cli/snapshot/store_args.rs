@@ -1,7 +1,7 @@
 //! Flags for S3-compatible stores, shared by every command that accepts `s3://` locations.
 
 use std::error::Error;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,19 +10,21 @@ use clap::{Args, ValueEnum};
 use etcdha_clients::s3::{
     AccessError, ProxySettings, S3Access, S3Credentials, S3Error, S3Settings,
 };
-use etcdha_model::{SnapshotLocation, StoreSpec, shell_word};
+use etcdha_model::{BackupSpec, SnapshotLocation, StoreSpec, shell_word};
 use etcdha_workflow::config::operator_file::{self, SecretFileError};
 use zeroize::Zeroizing;
 
+use super::backups::{declared_cluster, split_node};
 use crate::cli::error::CliError;
 use crate::cli::etcdctl::variable;
+use crate::cli::session::Session;
 
 /// The timeout for a response from a store.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How an S3-compatible store is reached. Credentials come from AWS_ACCESS_KEY_ID and
 /// AWS_SECRET_ACCESS_KEY or from a file, since arguments show in process lists.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "S3 store")]
 pub(super) struct StoreArgs {
     /// Server, such as https://minio:9000 [default: $AWS_ENDPOINT_URL, else Amazon's]
@@ -43,7 +45,7 @@ pub(super) struct StoreArgs {
 
     /// File with the credentials, as the AWS command line keeps them; mode 0600 [default:
     /// $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and, if set, $AWS_SESSION_TOKEN; else
-    /// $AWS_PROFILE]
+    /// backup.store of the cluster file; else ~/.aws/credentials]
     #[arg(long, value_name = "FILE")]
     pub(super) s3_credentials: Option<PathBuf>,
 }
@@ -58,14 +60,24 @@ pub(super) enum AddressingStyle {
 /// Parses a location that is written to, listed or pruned. A path is made absolute, because plan
 /// steps resolve paths from a node's root.
 pub(super) fn location_parser() -> impl TypedValueParser<Value = SnapshotLocation> {
-    OsStringValueParser::new().try_map(
-        |text: OsString| -> Result<_, Box<dyn Error + Send + Sync>> {
-            Ok(match SnapshotLocation::parse_destination(&text)? {
-                SnapshotLocation::Path(path) => SnapshotLocation::Path(std::path::absolute(path)?),
-                object @ SnapshotLocation::Object(_) => object,
-            })
-        },
-    )
+    OsStringValueParser::new().try_map(|text: OsString| parse_location(&text))
+}
+
+/// Like [`location_parser`], but `NODE:/PATH` is accepted too.
+pub(super) fn listed_location_parser() -> impl TypedValueParser<Value = SnapshotLocation> {
+    OsStringValueParser::new().try_map(|text: OsString| match split_node(text.as_ref()) {
+        Some((_, path)) if !path.as_os_str().as_encoded_bytes().starts_with(b"//") => {
+            Ok(SnapshotLocation::Path(text.into()))
+        }
+        _ => parse_location(&text),
+    })
+}
+
+fn parse_location(text: &OsStr) -> Result<SnapshotLocation, Box<dyn Error + Send + Sync>> {
+    Ok(match SnapshotLocation::parse_destination(text)? {
+        SnapshotLocation::Path(path) => SnapshotLocation::Path(std::path::absolute(path)?),
+        object @ SnapshotLocation::Object(_) => object,
+    })
 }
 
 /// Parses a location that this process opens itself, and that is shown as it was typed.
@@ -74,6 +86,65 @@ pub(super) fn read_location_parser() -> impl TypedValueParser<Value = SnapshotLo
 }
 
 impl StoreArgs {
+    /// Adds what `backup.store` says, if one of the locations is in a bucket that the cluster file
+    /// declares.
+    pub(super) fn completed<'a>(
+        &self,
+        session: &Session,
+        places: impl IntoIterator<Item = &'a SnapshotLocation>,
+    ) -> Self {
+        let bucket_of = |location: &SnapshotLocation| match location {
+            SnapshotLocation::Object(object) => Some(object.bucket.clone()),
+            SnapshotLocation::Path(_) => None,
+        };
+        let buckets = Vec::from_iter(places.into_iter().filter_map(bucket_of));
+        if buckets.is_empty() {
+            return self.clone();
+        }
+        let backup = declared_cluster(session).and_then(|spec| spec.backup);
+        let is_declared = |backup: &BackupSpec| {
+            let mut declared = backup.locations().filter_map(bucket_of);
+            declared.any(|bucket| buckets.contains(&bucket))
+        };
+        match backup.filter(is_declared) {
+            Some(backup) => self.with_declared(&backup.store),
+            None => self.clone(),
+        }
+    }
+
+    /// Adds the declared settings where neither a flag nor a variable has one. They are not used at all
+    /// for another server.
+    pub(super) fn with_declared(&self, declared: &StoreSpec) -> Self {
+        let trimmed = |url: &String| url.trim_end_matches('/').to_owned();
+        let named = self.endpoint().as_ref().map(trimmed);
+        let is_same_server = named == declared.endpoint.as_ref().map(trimmed);
+        if named.is_some() && !is_same_server {
+            return self.clone();
+        }
+        // Variables that name no server are Amazon's, and would not be accepted by another one.
+        let has_own_credentials = is_same_server
+            && (variable("AWS_ACCESS_KEY_ID").is_some() || variable("AWS_PROFILE").is_some());
+        // A colleague's machine may lack these files.
+        let existing = |path: &Option<PathBuf>| path.clone().filter(|path| path.exists());
+        let credentials = existing(&declared.credentials).filter(|_| !has_own_credentials);
+        let style = declared.style.map(|style| match style {
+            etcdha_model::AddressingStyle::Path => AddressingStyle::Path,
+            etcdha_model::AddressingStyle::Host => AddressingStyle::Host,
+        });
+        let region = self.region().filter(|_| is_same_server);
+        Self {
+            s3_endpoint: self.endpoint().or(declared.endpoint.clone()),
+            s3_region: self
+                .s3_region
+                .clone()
+                .or(region)
+                .or(declared.region.clone()),
+            s3_style: self.s3_style.or(style),
+            s3_ca: self.s3_ca.clone().or(existing(&declared.ca)),
+            s3_credentials: self.s3_credentials.clone().or(credentials),
+        }
+    }
+
     /// Returns the S3 connection settings, if one of the locations is in a store.
     ///
     /// # Errors
@@ -160,13 +231,17 @@ impl StoreArgs {
     }
 }
 
-/// Reads the profile that `AWS_PROFILE` names from the AWS command line's own file.
+/// Reads the profile that `AWS_PROFILE` names, or else the default one, from the AWS command line's own
+/// file.
 fn profile_credentials() -> Result<Option<S3Credentials>, CliError> {
-    let Some(profile) = variable("AWS_PROFILE") else {
-        return Ok(None);
-    };
     let named = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
     let usual = variable("HOME").map(|home| Path::new(&home).join(".aws/credentials"));
+    let Some(profile) = variable("AWS_PROFILE") else {
+        let path = named.or(usual).filter(|path| path.exists());
+        let text = path.as_deref().map(operator_file::read_secret).transpose();
+        let text = text.map_err(secret_file_error)?;
+        return Ok(text.and_then(|text| S3Credentials::parse(&text).ok()));
+    };
     let unusable = |why: String| {
         CliError::usage(format!("AWS_PROFILE is {profile}, but {why}"))
             .expected("a profile with aws_access_key_id and aws_secret_access_key")
@@ -228,6 +303,9 @@ pub(super) fn store_error(error: &S3Error) -> CliError {
             "set AWS_SESSION_TOKEN to the one that came with this key id and secret, or unset it"
         }
         (Some("NoSuchBucket"), _) => "make the bucket, or correct its name and --s3-region",
+        (Some("InvalidObjectState"), _) => {
+            "the store has moved it to an archive; have it brought back, or name another snapshot"
+        }
         (Some("RequestTimeTooSkewed"), _) => "synchronise this host's clock",
         (_, Some(401 | 403)) => {
             "check the credentials, and what they are allowed for this bucket: list, get, put, delete"

@@ -9,13 +9,13 @@ use etcdha_formats::snapshot::saved_files::RecordedFiles;
 use etcdha_formats::snapshot::{RecordedCluster, SnapshotRecord};
 use etcdha_model::{ClusterSpec, SnapshotLocation};
 use etcdha_workflow::snapshot::files::{
-    FileSources, OpenedFiles, Survival, check_pairs, is_elsewhere, survival, trust_in_use,
+    FileSources, Survival, check_pairs, survival, trust_in_use,
 };
 use etcdha_workflow::snapshot::source::Source;
 use etcdha_workflow::snapshot::store::{State, StoredSnapshot};
 
-use super::source::OpenError;
-use super::store_args::StoreArgs;
+use super::backups::Backups;
+use super::source::open_files;
 use crate::cli::cluster_source;
 use crate::cli::error::CliError;
 use crate::cli::exit_code::ExitCode;
@@ -34,10 +34,10 @@ pub(super) struct Verdict {
 
 impl Verdict {
     /// Judges a snapshot by its record alone.
-    pub(super) fn of_listed(stored: &StoredSnapshot, store: &StoreArgs, session: &Session) -> Self {
+    pub(super) fn of_listed(stored: &StoredSnapshot, backups: &Backups, session: &Session) -> Self {
         let record = stored.record.as_ref();
         let files = record.and_then(|record| record.files.as_ref());
-        let mut verdict = Self::new(&stored.location, record, files, store, session);
+        let mut verdict = Self::new(&stored.location, record, files, backups, session);
         if matches!(stored.state, State::Damaged(_)) {
             verdict
                 .survival
@@ -47,21 +47,21 @@ impl Verdict {
         verdict
     }
 
-    /// Also decrypts the files beside the snapshot with `open`, and checks their keys.
+    /// Also decrypts the files beside the snapshot, and checks their keys.
     ///
     /// # Errors
     /// It was interrupted.
     pub(super) fn of_opened(
         source: &Source,
-        store: &StoreArgs,
+        backups: &Backups,
         session: &Session,
-        open: impl FnOnce() -> Result<Option<OpenedFiles>, OpenError>,
     ) -> Result<Self, CliError> {
         let record = source.record.as_deref();
         let mut files = record.and_then(|record| record.files.clone());
         // Without its record, an encrypted snapshot may still have files.
         let may_have_files = files.is_some() || (record.is_none() && !source.layers.is_empty());
         let mut checked = Survival::default();
+        let open = || open_files(backups, source);
         match may_have_files.then(open).transpose().map(Option::flatten) {
             Ok(Some(opened)) => {
                 checked = check_pairs(&opened);
@@ -77,7 +77,7 @@ impl Verdict {
                 checked.unchecked.push(format!("its files ({why})"));
             }
         }
-        let mut verdict = Self::new(&source.location, record, files.as_ref(), store, session);
+        let mut verdict = Self::new(&source.location, record, files.as_ref(), backups, session);
         verdict.is_damaged = verdict.has_files && !checked.problems.is_empty();
         verdict.survival.problems.extend(checked.problems);
         verdict.survival.unchecked.extend(checked.unchecked);
@@ -88,12 +88,11 @@ impl Verdict {
         location: &SnapshotLocation,
         record: Option<&SnapshotRecord>,
         files: Option<&RecordedFiles>,
-        store: &StoreArgs,
+        backups: &Backups,
         session: &Session,
     ) -> Self {
         let cluster = record.map(|record| &record.cluster);
-        let endpoint = store.endpoint();
-        let is_elsewhere = cluster.and_then(|it| is_elsewhere(location, endpoint.as_deref(), it));
+        let is_elsewhere = cluster.and_then(|it| backups.is_elsewhere(location, it));
         let is_comparable = files.is_some_and(|files| !files.trust.is_empty());
         let trust = cluster
             .filter(|_| is_comparable)

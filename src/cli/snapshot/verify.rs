@@ -13,7 +13,8 @@ use etcdha_workflow::snapshot::inspect::{COPY_INSTEAD, COPY_LACKS, snapshot_veri
 use serde::Serialize;
 
 use super::hashkv;
-use super::source::{SourceArgs, open, open_files};
+use super::selection::Purpose;
+use super::source::SourceArgs;
 use super::total_loss::Verdict;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
@@ -25,6 +26,7 @@ use crate::cli::session::Session;
 ///
 /// Checks the SHA-256, every page, the order of every tree, every revision, lease, member and meta
 /// entry. Names the offset of each defect. The rules are listed in docs/reference/snapshot-rules.md.
+/// Of a directory it checks what `etcdha restore` would read, with the segments of a continuous backup.
 ///
 /// It also decrypts the files beside the snapshot, checks their keys, and says whether the backup
 /// would survive the loss of all masters. The cluster file, if there is one, supplies today's CAs.
@@ -235,15 +237,12 @@ pub(super) fn run(args: &VerifyArgs, session: &Session, output: &Output) -> Outc
         count_live: true,
         known: None,
     };
-    let source = match open(&args.source, output) {
-        Ok(source) => source,
+    let (backups, source) = match args.source.open(Purpose::Check, session, output) {
+        Ok(opened) => opened,
         Err(open_error) => return open_error.end(output),
     };
     let found = snapshot_verify(&source, options)?;
-    let judge = || {
-        let open = || open_files(&args.source, &source);
-        Verdict::of_opened(&source, &args.source.store, session, open)
-    };
+    let judge = || Verdict::of_opened(&source, &backups, session);
     let total_loss = found.is_restorable().then(judge).transpose()?;
     let is_good = total_loss.as_ref().is_some_and(|it| !it.is_damaged);
     output.emit(&VerifyReport {

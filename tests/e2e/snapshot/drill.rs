@@ -308,6 +308,7 @@ fn recorded_otherwise(snapshot: &Path, dir: &Path) -> PathBuf {
             id: "cdf818194e3a8c32".into(),
             members: Vec::new(),
         },
+        origin: Default::default(),
         member: "m1".into(),
         etcd_version: "3.5.30".into(),
         storage_version: "3.5".into(),

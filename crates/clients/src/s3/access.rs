@@ -65,6 +65,17 @@ pub struct S3Access {
     pub(super) credentials: rusty_s3::Credentials,
     pub(super) proxy: ProxySettings,
     pub(super) timeout: Duration,
+    pub(super) is_patient: bool,
+}
+
+impl S3Access {
+    /// Makes requests wait for minutes while the store asks them to slow down, as suits a job that
+    /// would otherwise not run again for hours.
+    #[must_use]
+    pub fn patient(mut self) -> Self {
+        self.is_patient = true;
+        self
+    }
 }
 
 impl fmt::Debug for S3Access {
@@ -129,6 +140,7 @@ impl S3Settings {
             credentials,
             proxy: self.proxy,
             timeout: self.timeout,
+            is_patient: false,
         })
     }
 }

@@ -10,17 +10,12 @@ use url::Url;
 
 use super::access::S3Access;
 use super::error::S3Error;
+use super::retry::Retries;
 use super::transport::{HttpRequest, HttpResponse, Transport};
+use super::xml::with_usual_namespace;
 
 /// How long a signature is valid. It is used immediately, but clocks differ.
 pub(super) const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
-
-/// The delays between attempts.
-pub(super) const RETRY_DELAYS: [Duration; 3] = [
-    Duration::from_millis(300),
-    Duration::from_millis(1000),
-    Duration::from_millis(3000),
-];
 
 /// A client for one bucket.
 pub struct S3Client {
@@ -42,7 +37,7 @@ pub(super) struct S3Request<'a> {
     pub(super) method: Method,
     /// Returns the signed URL.
     pub(super) sign: &'a (dyn Fn() -> Url + Sync),
-    /// The headers that are part of the signature.
+    /// Further headers. Those that have to be signed are also part of the URL.
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) body: Bytes,
 }
@@ -83,20 +78,17 @@ impl S3Client {
         }
     }
 
+    pub(super) fn retries(&self) -> Retries {
+        Retries::new(self.access.is_patient)
+    }
+
     /// Sends a request, retrying transient failures, and returns a successful response.
     pub(super) async fn send(&self, request: S3Request<'_>) -> Result<HttpResponse, S3Error> {
-        let mut pauses = RETRY_DELAYS.into_iter();
+        let mut retries = self.retries();
         loop {
-            let error = match self.send_once(&request).await {
+            match self.send_once(&request).await {
                 Ok(response) => return Ok(response),
-                Err(error) => error,
-            };
-            match pauses.next().filter(|_| error.is_transient()) {
-                None => return Err(error),
-                Some(pause) => {
-                    tracing::debug!(%error, "asked again");
-                    tokio::time::sleep(pause).await;
-                }
+                Err(error) => retries.wait(error).await?,
             }
         }
     }
@@ -122,13 +114,27 @@ impl S3Client {
         Err(refused.in_region(region, self.bucket.region()))
     }
 
-    /// Like [`S3Client::send`], but returns the body as text.
-    pub(super) async fn send_for_text(&self, request: S3Request<'_>) -> Result<String, S3Error> {
-        let operation = request.operation.clone();
-        let mut response = self.send(request).await?;
-        let bytes = response.bytes().await;
-        let bytes = bytes.map_err(|why| self.unreachable(&operation, why))?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    /// Sends a request once, and reads the whole body.
+    pub(super) async fn read_once(&self, request: &S3Request<'_>) -> Result<Vec<u8>, S3Error> {
+        let bytes = self.send_once(request).await?.bytes().await;
+        bytes.map_err(|why| self.unreachable(&request.operation, why))
+    }
+
+    /// Like [`S3Client::send`], but returns the body, and also asks again if that is cut short.
+    pub(super) async fn read(&self, request: S3Request<'_>) -> Result<Vec<u8>, S3Error> {
+        let mut retries = self.retries();
+        loop {
+            match self.read_once(&request).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => retries.wait(error).await?,
+            }
+        }
+    }
+
+    /// Like [`S3Client::read`], for an XML document.
+    pub(super) async fn read_xml(&self, request: S3Request<'_>) -> Result<String, S3Error> {
+        let bytes = self.read(request).await?;
+        Ok(with_usual_namespace(&String::from_utf8_lossy(&bytes)))
     }
 
     pub(super) fn unreachable(&self, operation: &str, why: String) -> S3Error {

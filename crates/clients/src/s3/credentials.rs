@@ -57,7 +57,7 @@ impl S3Credentials {
             if section != profile {
                 continue;
             }
-            let value = Some(Zeroizing::new(value.trim().to_owned()));
+            let value = Some(Zeroizing::new(bare(value).to_owned()));
             match name.trim().to_ascii_lowercase().as_str() {
                 KEY_ID => key_id = value,
                 SECRET => secret = value,
@@ -77,6 +77,22 @@ impl S3Credentials {
     }
 }
 
+/// Returns a value without its comment and its quotes. No key or token has a space or a quote.
+fn bare(value: &str) -> &str {
+    let value = value.trim();
+    for quote in ['"', '\''] {
+        if let Some((quoted, _)) = value
+            .strip_prefix(quote)
+            .and_then(|it| it.split_once(quote))
+        {
+            return quoted;
+        }
+    }
+    let comments = [" #", " ;", "\t#", "\t;"].map(|start| value.find(start));
+    let end = comments.into_iter().flatten().min().unwrap_or(value.len());
+    value[..end].trim_end()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -91,6 +107,19 @@ mod tests {
         assert_eq!(found.key_id.as_str(), "ID");
         assert_eq!(found.secret.as_str(), "se=cret");
         assert!(found.session_token.is_none());
+    }
+
+    #[test]
+    fn quotes_and_comments_are_no_part_of_a_value() {
+        for text in [
+            "a#b",
+            " \"a#b\"",
+            "'a#b' # ours",
+            "a#b  ; ours",
+            "a#b\t# ours",
+        ] {
+            assert_eq!(bare(text), "a#b", "{text}");
+        }
     }
 
     #[test]

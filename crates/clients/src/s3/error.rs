@@ -93,6 +93,26 @@ impl S3Error {
         self
     }
 
+    /// Returns true if the store asks its clients to slow down.
+    pub(super) fn is_throttling(&self) -> bool {
+        self.status() == Some(429) || self.code() == Some("SlowDown")
+    }
+
+    /// Returns true if the store has denied a request without giving a reason.
+    pub(super) fn is_denial(&self) -> bool {
+        matches!(self.code(), Some("AccessDenied" | "Forbidden"))
+    }
+
+    /// Returns true if a lock or a retention period protects the object. Stores word that differently.
+    pub fn is_locked(&self) -> bool {
+        let Self::Refused { code, message, .. } = self else {
+            return false;
+        };
+        let text = format!("{code} {message}").to_ascii_lowercase();
+        let words = ["objectlocked", "object lock", "worm", "retention"];
+        words.iter().any(|word| text.contains(word))
+    }
+
     /// Returns true if a retry may succeed.
     pub(super) fn is_transient(&self) -> bool {
         match self {

@@ -9,19 +9,23 @@
 mod access;
 mod client;
 mod credentials;
+mod download;
 mod error;
 #[cfg(test)]
 mod mock;
 mod objects;
 mod proxy;
+mod retry;
 pub(crate) mod transport;
 mod trust;
 mod upload;
 mod uploads;
+mod xml;
 
 pub(crate) use access::roots;
 pub use access::{AccessError, S3Access, S3Credentials, S3Settings};
 pub use client::S3Client;
+pub use download::Fetched;
 pub use error::S3Error;
-pub use objects::ListedObject;
+pub use objects::{ListedObject, Removal};
 pub use proxy::{Proxy, ProxySettings};

@@ -1,8 +1,5 @@
 //! Reads, lists and removes objects.
 
-use std::io::Write;
-
-use etcdha_model::Sha256;
 use hyper::Method;
 use hyper::body::Bytes;
 use rusty_s3::S3Action;
@@ -21,13 +18,11 @@ pub struct ListedObject {
     pub modified: Option<jiff::Timestamp>,
 }
 
-/// The size and digest of a download.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fetched {
-    /// The number of bytes received.
-    pub bytes: u64,
-    /// Their SHA-256.
-    pub sha256: [u8; 32],
+/// What the removal of an object has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Removal {
+    /// True if the bucket has versions, so that the object is only hidden, and still takes space.
+    pub is_only_hidden: bool,
 }
 
 /// The most pages of a listing that are read; each has a thousand names.
@@ -109,7 +104,7 @@ impl S3Client {
             action.sign(SIGNATURE_LIFETIME)
         };
         let request = self.bodyless_request(&operation, Method::GET, &sign);
-        let text = self.send_for_text(request).await?;
+        let text = self.read_xml(request).await?;
         ListObjectsV2::parse_response(text.trim_start()).map_err(|error| S3Error::Unexpected {
             operation,
             why: format!("the list can't be read: {error}"),
@@ -158,84 +153,22 @@ impl S3Client {
                 .sign(SIGNATURE_LIFETIME)
         };
         match self
-            .send(self.bodyless_request(&operation, Method::GET, &sign))
+            .read(self.bodyless_request(&operation, Method::GET, &sign))
             .await
         {
             Err(error) if error.code() == Some("NoSuchKey") => Ok(None),
             Err(error) if error.status() == Some(404) && error.code() != Some("NoSuchBucket") => {
                 Ok(None)
             }
-            Err(error) => Err(error),
-            Ok(mut response) => {
-                let bytes = response.bytes().await;
-                bytes
-                    .map(Some)
-                    .map_err(|why| self.unreachable(&operation, why))
-            }
+            other => other.map(Some),
         }
-    }
-
-    /// Streams an object into `to`, writing at most the expected `size`. `on_progress` receives the
-    /// number of bytes so far.
-    ///
-    /// # Errors
-    /// The store is unreachable or returns an error, the object is cut short or too long, or `to`
-    /// can't be written.
-    pub async fn fetch(
-        &self,
-        key: &str,
-        size: u64,
-        mut to: impl Write,
-        mut on_progress: impl FnMut(u64),
-    ) -> Result<Fetched, S3Error> {
-        let operation = format!("get {}", self.object_path(key));
-        let credentials = Some(&self.access.credentials);
-        let sign = || {
-            self.bucket
-                .get_object(credentials, key)
-                .sign(SIGNATURE_LIFETIME)
-        };
-        let mut response = self
-            .send(self.bodyless_request(&operation, Method::GET, &sign))
-            .await?;
-        let mut hash = Sha256::default();
-        let mut bytes: u64 = 0;
-        loop {
-            let chunk = response.chunk().await;
-            let Some(chunk) = chunk.map_err(|why| self.unreachable(&operation, why))? else {
-                break;
-            };
-            bytes += chunk.len() as u64;
-            if bytes > size {
-                // The object was replaced since its size was read, or the server is not S3.
-                let why = format!(
-                    "received more than the {size} bytes that it has; was it just replaced?"
-                );
-                return Err(S3Error::Unexpected { operation, why });
-            }
-            hash.update(&chunk);
-            to.write_all(&chunk).map_err(|source| S3Error::File {
-                operation: operation.clone(),
-                source,
-            })?;
-            on_progress(bytes);
-        }
-        let stated = response.header("content-length");
-        let stated = stated.and_then(|text| text.parse::<u64>().ok());
-        if stated.is_some_and(|stated| stated != bytes) {
-            return Err(self.unreachable(&operation, format!("it ended after {bytes} bytes")));
-        }
-        Ok(Fetched {
-            bytes,
-            sha256: hash.finish(),
-        })
     }
 
     /// Removes an object. It is not an error if it does not exist.
     ///
     /// # Errors
     /// As [`S3Client::size_of`].
-    pub async fn remove(&self, key: &str) -> Result<(), S3Error> {
+    pub async fn remove(&self, key: &str) -> Result<Removal, S3Error> {
         let operation = format!("remove {}", self.object_path(key));
         let credentials = Some(&self.access.credentials);
         let sign = || {
@@ -247,8 +180,10 @@ impl S3Client {
             .send(self.bodyless_request(&operation, Method::DELETE, &sign))
             .await
         {
-            Err(error) if error.code() == Some("NoSuchKey") => Ok(()),
-            other => other.map(drop),
+            Err(error) if error.code() == Some("NoSuchKey") => Ok(Removal::default()),
+            other => other.map(|response| Removal {
+                is_only_hidden: response.header("x-amz-delete-marker") == Some("true"),
+            }),
         }
     }
 

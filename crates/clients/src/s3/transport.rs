@@ -122,10 +122,15 @@ impl Transport {
         let url = &message.url;
         let authority = url[Position::BeforeHost..Position::AfterPort].to_owned();
         let mut connection = Connection::over(stream, authority).await?;
+        // hyper leaves the length of an empty body out, and Google's store refuses such a POST.
+        let needs_length = message.body.is_empty() && message.method == Method::POST;
         let mut head = Request::builder()
             .method(message.method)
             .uri(&url[Position::BeforePath..Position::AfterQuery])
             .header(hyper::header::CONNECTION, "close");
+        if needs_length {
+            head = head.header(hyper::header::CONTENT_LENGTH, 0);
+        }
         for (name, value) in message.headers {
             head = head.header(name, value);
         }

@@ -20,8 +20,9 @@ use rusty_s3::S3Action;
 use rusty_s3::actions::{CompleteMultipartUploadResponse, CreateMultipartUpload};
 
 use super::access::S3Access;
-use super::client::{RETRY_DELAYS, S3Client, S3Request, SIGNATURE_LIFETIME};
+use super::client::{S3Client, S3Request, SIGNATURE_LIFETIME};
 use super::error::S3Error;
+use super::xml::with_usual_namespace;
 
 /// The part size, at least 5 MiB. Some stores require all parts but the last to be equal in size.
 const PART_BYTES: u64 = 8 << 20;
@@ -217,22 +218,16 @@ impl S3Client {
             headers: Vec::new(),
             body: body.clone(),
         };
-        let mut pauses = RETRY_DELAYS.into_iter();
+        let mut retries = self.retries();
         let result = loop {
-            let result = match self.send(request()).await {
-                Ok(mut response) => match response.bytes().await {
-                    Ok(bytes) => completed(operation, &bytes),
-                    Err(why) => Err(self.unreachable(operation, why)),
-                },
-                // `send` has already retried.
-                Err(error) => break Err(error),
-            };
-            match (result, pauses.next()) {
-                (Err(error), Some(pause)) if error.is_transient() => {
-                    tracing::debug!(%error, "asked again");
-                    tokio::time::sleep(pause).await;
+            let answer = self.read_once(&request()).await;
+            match answer.and_then(|bytes| completed(operation, &bytes)) {
+                Ok(etag) => break Ok(etag),
+                Err(error) => {
+                    if let Err(error) = retries.wait(error).await {
+                        break Err(error);
+                    }
                 }
-                (result, _) => break result,
             }
         };
         match result {
@@ -265,7 +260,7 @@ fn completed(operation: &str, response: &[u8]) -> Result<Option<String>, S3Error
     // The store sends whitespace to keep the connection open while it works.
     let text = String::from_utf8_lossy(response);
     let text = text.trim();
-    match CompleteMultipartUploadResponse::parse(text) {
+    match CompleteMultipartUploadResponse::parse(&with_usual_namespace(text)) {
         Ok(result) => Ok(etag(Some(result.etag()))),
         Err(_) => Err(S3Error::refused(operation, 200, text)),
     }
@@ -287,7 +282,7 @@ impl UploadGuard {
         let url = client.bucket.object_url(key);
         let sign = || client.sign_query(rusty_s3::Method::Post, url.clone(), &[("uploads", "")]);
         let text = client
-            .send_for_text(client.bodyless_request(operation, Method::POST, &sign))
+            .read_xml(client.bodyless_request(operation, Method::POST, &sign))
             .await?;
         let result = CreateMultipartUpload::parse_response(text.trim_start());
         let result = result.map_err(|error| S3Error::Unexpected {

@@ -8,9 +8,7 @@ use url::Url;
 
 use super::client::{S3Client, SIGNATURE_LIFETIME};
 use super::error::S3Error;
-
-/// The XML namespace of S3's documents.
-const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+use super::xml::NAMESPACE;
 
 /// An unfinished multipart upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +53,7 @@ impl S3Client {
             )
         };
         let response = self
-            .send_for_text(self.bodyless_request(&operation, Method::GET, &sign))
+            .read_xml(self.bodyless_request(&operation, Method::GET, &sign))
             .await;
         let text = match response {
             Err(error) if is_unsupported(&error) => return Ok(Vec::new()),

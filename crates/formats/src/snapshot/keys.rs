@@ -13,6 +13,7 @@ use std::collections::HashSet;
 
 use super::encrypted_values::ENCRYPTED;
 use super::error::SnapshotError;
+use super::history::DataOrigin;
 use super::live_keys::{CAPACITY, Changes, LiveEntries, SectionChanges};
 use super::meta_bucket::MetaBucket;
 use super::progress::SharedProgress;
@@ -61,6 +62,7 @@ pub(super) struct KeyStats {
     pub(super) orphans: Orphans,
     /// True if Kubernetes has encrypted a value, whether or not it is live.
     pub(super) has_encrypted_values: bool,
+    pub(super) origin: DataOrigin,
     /// True if a restore has bumped the revision. That leaves an entry with an empty value, which a
     /// server counts as the key "" but never returns.
     has_bump_entry: bool,
@@ -208,6 +210,7 @@ impl<'a> KeyScan<'a> {
             section.has_bump_entry |=
                 entry.value.is_empty() && !revision.is_tombstone && !self.is_later(revision);
             section.has_encrypted_values |= change.value.starts_with(ENCRYPTED);
+            section.origin.note(revision, &change);
             if let Some(recorder) = recorder.as_mut().filter(|_| !self.is_later(revision)) {
                 recorder.record(section.entries, change.key, revision.is_tombstone);
             }
@@ -312,6 +315,7 @@ impl<'a> KeyScan<'a> {
             has_bump_entry: self.added.is_some()
                 || sections.iter().any(|section| section.has_bump_entry),
             has_encrypted_values: sections.iter().any(|section| section.has_encrypted_values),
+            origin: DataOrigin::default(),
         };
         // etcd skips nothing where nothing is alive.
         let keeps_all = keys.live.as_ref().is_none_or(|live| live.count == 0);
@@ -323,6 +327,7 @@ impl<'a> KeyScan<'a> {
             keys.entries += section.entries;
             keys.last = keys.last.max(section.last);
             keys.content.append(section.content);
+            keys.origin.append(&section.origin);
             let second = second.next().unwrap_or_default();
             hash.append(if keeps_all { section.old } else { second.kept });
             recent.append(section.recent);
@@ -384,6 +389,7 @@ struct Section {
     has_orphans: bool,
     has_encrypted_values: bool,
     has_bump_entry: bool,
+    origin: DataOrigin,
     /// The age of the most recent entries, which are in none of the checksums yet.
     age: Age,
 }

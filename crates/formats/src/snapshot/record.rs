@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::history::DataOrigin;
 use super::saved_files::RecordedFiles;
 
 /// Version of the document.
@@ -28,6 +29,9 @@ pub struct SnapshotRecord {
     /// When it was taken.
     pub taken_at: Timestamp,
     pub cluster: RecordedCluster,
+    /// What its keys show about where they have come from; absent before 0.4.0.
+    #[serde(default, skip_serializing_if = "DataOrigin::is_empty")]
+    pub origin: DataOrigin,
     /// The name of the member that sent it.
     pub member: String,
     /// That member's etcd version, such as `3.5.16`.
@@ -68,6 +72,8 @@ impl RecordedCluster {
     /// Returns false if `other` is certainly a different cluster: the names differ or, if either
     /// has no name, they have no member in common. Ids are not compared, because a restore changes
     /// them.
+    ///
+    /// It remains for programs that use this library. [`super::history::relation`] knows more.
     pub fn may_be_same_as(&self, other: &Self) -> bool {
         if let (Some(name), Some(other)) = (&self.name, &other.name) {
             return name == other;
@@ -208,6 +214,7 @@ pub fn example_record() -> SnapshotRecord {
                 peer_urls: vec!["https://10.0.0.1:2380".into()],
             }],
         },
+        origin: DataOrigin::default(),
         member: "m1".into(),
         etcd_version: "3.5.16".into(),
         storage_version: "3.5".into(),

@@ -41,6 +41,12 @@ pub enum Reason {
     InFuture,
     /// Segments that are kept continue it.
     Continued,
+    /// It is the first one after an empty start, and shows that the earlier ones must be kept.
+    AfterEmptyStart,
+    /// It is the last one before the cluster was restored onto other members.
+    LastOfItsMembers,
+    /// It was to be removed, but the store has not done that.
+    NotRemovable,
 }
 
 impl std::fmt::Display for Reason {
@@ -54,6 +60,9 @@ impl std::fmt::Display for Reason {
             Self::JustSaved => "just saved",
             Self::InFuture => "taken later than now",
             Self::Continued => "start of a period",
+            Self::AfterEmptyStart => "first after an empty start",
+            Self::LastOfItsMembers => "last of the former members",
+            Self::NotRemovable => "can't be removed",
         })
     }
 }

@@ -243,6 +243,22 @@ pub fn list(path: impl Into<HostPath>) -> Result<Vec<String>, FileError> {
     })
 }
 
+/// Returns the sorted names of the regular files in a directory, each with its size. It is empty if the
+/// directory does not exist.
+///
+/// # Errors
+/// The directory can't be read.
+pub fn list_with_sizes(path: impl Into<HostPath>) -> Result<Vec<(String, u64)>, FileError> {
+    path.into().dispatch(Request::ListWithSizes, |path| {
+        let with_size = |name: String| {
+            // It may have been removed since.
+            let metadata = fs::metadata(path.join(&name)).ok()?;
+            metadata.is_file().then_some((name, metadata.len()))
+        };
+        Ok(list(path)?.into_iter().filter_map(with_size).collect())
+    })
+}
+
 /// Changes the owner and group of a file or directory; `None` leaves that ID unchanged. Symbolic
 /// links are not followed.
 ///

@@ -36,6 +36,8 @@ pub(crate) enum Request {
     WalkOne(PathBuf),
     /// [`files::list`].
     List(PathBuf),
+    /// [`files::list_with_sizes`].
+    ListWithSizes(PathBuf),
     /// [`files::require_dir`].
     RequireDir(PathBuf),
     /// [`Host::follow`].
@@ -212,6 +214,7 @@ impl Request {
             Self::Stat(path) => encode(&stat::at(&path)?),
             Self::StatLink(path) => encode(&stat::link_at(&path)?),
             Self::List(path) => encode(&files::list(&path)?),
+            Self::ListWithSizes(path) => encode(&files::list_with_sizes(&path)?),
             Self::RequireDir(path) => encode(&files::require_dir(&path)?),
             Self::Follow(path) => encode(&Host::Local.follow(&path)?),
             Self::IsLocked(path) => encode(&files::is_locked(&path)?),

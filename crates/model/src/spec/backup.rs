@@ -180,6 +180,11 @@ impl BackupSpec {
             metrics_file: None,
         }
     }
+
+    /// Returns its location, and then those of the copies.
+    pub fn locations(&self) -> impl Iterator<Item = &SnapshotLocation> {
+        [&self.location].into_iter().chain(&self.copies)
+    }
 }
 
 impl KeepSpec {

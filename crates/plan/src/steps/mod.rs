@@ -87,6 +87,7 @@ mod static_pod;
 mod stop_pod;
 mod stop_service;
 mod store_ca;
+mod store_removal;
 mod swap_data;
 mod tool;
 mod undo_pairs;

@@ -7,16 +7,20 @@ use etcdha_formats::snapshot::segments::SegmentName;
 use etcdha_host::HostPath;
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{SnapshotLocation, counted};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
+use super::store_removal::StoreRemoval;
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
 
 /// How many objects are removed at a time.
 const CONCURRENCY: usize = 16;
+
+/// After so many failures in one folder, the rest is left to the next run.
+const MAX_FAILURES: usize = 64;
 
 /// The segments to remove.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,17 +59,22 @@ impl Operation for RemoveSegments {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        match &self.path {
-            SnapshotLocation::Path(path) => self.remove_files(&context.path(on, path)?)?,
-            SnapshotLocation::Object(prefix) => {
-                let client = S3Client::new(context.store()?, &prefix.bucket)?;
-                for hour in &self.hours {
-                    self.remove_objects(&client, &prefix.join(hour).join("").key)
-                        .await?;
-                }
+        let prefix = match &self.path {
+            SnapshotLocation::Path(path) => {
+                self.remove_files(&context.path(on, path)?)?;
+                return Ok(Outcome::Plain);
+            }
+            SnapshotLocation::Object(prefix) => prefix,
+        };
+        let client = S3Client::new(context.store()?, &prefix.bucket)?;
+        let mut removal = StoreRemoval::default();
+        for hour in &self.hours {
+            let folder = prefix.join(hour).join("").key;
+            if !self.remove_objects(&client, &folder, &mut removal).await? {
+                break;
             }
         }
-        Ok(Outcome::Plain)
+        Ok(removal.outcome())
     }
 }
 
@@ -93,7 +102,13 @@ impl RemoveSegments {
         files::remove_empty_dir(timeline)
     }
 
-    async fn remove_objects(&self, client: &S3Client, prefix: &str) -> Result<(), S3Error> {
+    /// Returns false if it has given up. Where many segments are locked, the later ones are too.
+    async fn remove_objects(
+        &self,
+        client: &S3Client,
+        prefix: &str,
+        removal: &mut StoreRemoval,
+    ) -> Result<bool, S3Error> {
         let mut objects = client.list(prefix).await?;
         objects.retain(|it| {
             it.key
@@ -101,7 +116,14 @@ impl RemoveSegments {
                 .is_some_and(|name| self.includes(name))
         });
         let removals = objects.iter().map(|object| client.remove(&object.key));
-        let removals = stream::iter(removals).buffer_unordered(CONCURRENCY);
-        removals.try_collect().await
+        let mut removals = stream::iter(removals).buffer_unordered(CONCURRENCY);
+        let mut failures = 0;
+        while let Some(result) = removals.next().await {
+            failures += usize::from(!removal.note(result));
+            if failures == MAX_FAILURES {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }

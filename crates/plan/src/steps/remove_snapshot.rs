@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
+use super::store_removal::StoreRemoval;
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
@@ -73,17 +74,27 @@ async fn remove_object(
 ) -> Result<Outcome, StepError> {
     let client = S3Client::new(context.store()?, &object.bucket)?;
     let record = format!("{}.json", object.key);
-    let Some(bytes) = client.get(&record).await? else {
-        return Ok(Outcome::Unchanged);
+    let mut removal = StoreRemoval::default();
+    let bytes = match client.get(&record).await {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => return Ok(Outcome::Unchanged),
+        Err(error) => {
+            removal.note(Err(error));
+            return Ok(removal.outcome());
+        }
     };
     ensure_same(&bytes, &format!("{object}.json"), step)?;
-    client.remove(&object.key).await?;
+    let mut keys = vec![object.key.clone()];
     if SnapshotRecord::parse(&bytes).is_ok_and(|record| record.files.is_some()) {
-        let archive = format!("{}{FILES_SUFFIX}", object.key);
-        client.remove(&archive).await?;
+        keys.push(format!("{}{FILES_SUFFIX}", object.key));
     }
-    client.remove(&record).await?;
-    Ok(Outcome::Plain)
+    for key in keys.iter().chain([&record]) {
+        // The record stays as long as anything else does, so that the next run finds the rest.
+        if !removal.note(client.remove(key).await) {
+            break;
+        }
+    }
+    Ok(removal.outcome())
 }
 
 /// Fails if the record now describes another snapshot.

@@ -43,6 +43,7 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
     let if_critical = |ids: &[Id]| linked(Link::IfCritical, ids);
     let always = |id| vec![(id, Link::Always)];
     let etcd_outage = if_critical(&[Id::NoQuorum, Id::EtcdUnreachable]);
+    let empty_start = always(Id::StartedEmpty);
     match effect {
         Id::MemberDown => [
             same_subject(&[Id::MemberFault, Id::HostUnreachable, Id::MembersDisagree]),
@@ -57,7 +58,7 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
         ]),
         Id::NoLeader => etcd_outage,
         Id::ComponentExits | Id::ComponentNotRunning | Id::ApiserverLogsError => {
-            [same_subject(&[Id::FilesLost]), etcd_outage].concat()
+            [same_subject(&[Id::FilesLost]), etcd_outage, empty_start].concat()
         }
         Id::MemberRejectsClient => same_subject(&[Id::MemberFault]),
         Id::MemberFault => same_subject(&[Id::FilesLost]),
@@ -66,12 +67,14 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
             same_subject(&POD_FAULTS),
             same_subject(&[Id::HostUnreachable, Id::MemberDown]),
             etcd_outage,
+            empty_start,
         ]
         .concat(),
         Id::NoComponentLeader => [
             if_critical(&[Id::ApiserverDown]),
             etcd_outage,
             same_subject(&POD_FAULTS),
+            empty_start,
         ]
         .concat(),
         Id::EtcdQuorum => linked(Link::Always, &[Id::MemberDown, Id::MemberRejectsClient]),

@@ -83,6 +83,8 @@ finding_ids! {
     EtcdUnreachable "etcd-unreachable" Etcd Critical;
     /// No host has the data of a member, or the files that start one.
     EtcdNotSetUp "etcd-not-set-up" Etcd Critical;
+    /// The cluster has lost the data that a schedule has saved, and has started again without any.
+    StartedEmpty "started-empty" Etcd Critical;
     /// etcd's authentication keeps etcdha out.
     UserNeeded "user-needed" Etcd Warning;
     /// A host of this cluster serves a second cluster, which loses what is written to it.
@@ -258,6 +260,8 @@ finding_ids! {
     /// A Node is not in the cluster file, so no command checks or renews anything on it. This is
     /// a warning if the Node is not ready.
     NodeNotInFile "node-not-in-file" Kubernetes Notice;
+    /// A worker has joined the cluster and has no Node, as after the restore of an earlier snapshot.
+    WorkerWithoutNode "worker-without-node" Kubernetes Warning;
     /// The Node of a worker is not ready.
     WorkerNotReady "worker-not-ready" Kubernetes Notice;
     /// Something about the control plane could not be checked.

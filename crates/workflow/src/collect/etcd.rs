@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use etcdha_clients::etcd::{
-    ClusterAccess, ClusterError, ClusterView, MemberView, Versions, observe_all,
+    ClusterAccess, ClusterError, ClusterView, Connection, MemberView, Versions, observe_all,
     observe_all_settled, observe_settled, v2_contents,
 };
+use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_host::tls_probe;
 use etcdha_inventory::{EtcdDetails, Fact, Inventory, Part};
-use etcdha_model::{ClientUrl, ClusterId, MemberId, Scheme};
+use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision, Scheme};
 use etcdha_pki::inspect::CertificateFacts;
 use futures_util::future::join_all;
 use jiff::Timestamp;
@@ -74,6 +75,42 @@ impl Collector<'_> {
         }
         details
     }
+
+    /// Reads the namespace that shows whether etcd still has the data that the schedules have saved.
+    pub(super) fn kube_system(&self, inventory: &Inventory) -> Fact<KubeSystem> {
+        let mut runs = inventory.runs_of_schedules();
+        let saved = runs.find_map(|run| run.last_saved.as_ref()?.origin.kube_system.as_ref());
+        let (Some(saved), Some(view), Ok(access)) =
+            (saved, inventory.etcd.known(), self.sources.access)
+        else {
+            return Fact::NotCollected;
+        };
+        let Some(member) = view.members.iter().find(|member| member.read.is_ok()) else {
+            return Fact::Unreadable("no member serves reads".to_owned());
+        };
+        let urls = Vec::from_iter(
+            member
+                .seen_at
+                .iter()
+                .chain(&member.info.client_urls)
+                .cloned(),
+        );
+        let read = async {
+            let connection = Connection::to_any(&urls, access).await?;
+            read_kube_system(&connection, &saved.key).await
+        };
+        Fact::of(self.wait(read))
+    }
+}
+
+/// Reads the namespace `kube-system` from its key.
+pub(crate) async fn read_kube_system(
+    connection: &Connection,
+    key: &str,
+) -> Result<Option<KubeSystem>, ClusterError> {
+    // Revision 0 stands for the latest one.
+    let found = connection.read_key_at(key, Revision(0)).await?;
+    Ok(found.and_then(|found| KubeSystem::parse(key.as_bytes(), &found.value)))
 }
 
 async fn served_certificates(

@@ -40,6 +40,7 @@ use crate::hosts::ca_location::ca_key_holder;
 use crate::request::ChangeRequest;
 use crate::run::Run;
 
+pub(crate) use etcd::read_kube_system;
 pub(crate) use kubernetes::observe_kubernetes;
 
 /// What an inventory is collected for. That decides how patient the collector is.
@@ -187,6 +188,9 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
         ca_key_holder(spec).map_or(Fact::Absent, |node| Fact::Known(node.name.clone()))
     });
     inventory.trust = collector.when(Part::Trust, |spec| schedules::trust(spec, &inventory));
+    // The calling thread belongs to the runtime, and so must not wait for a request.
+    inventory.etcd_details.kube_system =
+        thread::scope(|scope| join(scope.spawn(|| collector.kube_system(&inventory))));
     inventory.flawed_tls_files = collector.flawed_tls_files(&inventory);
     inventory.signing_key = collector.signing_key(&inventory);
     tracing::debug!(?parts, elapsed = ?begin.elapsed(), "collected the inventory");

@@ -68,11 +68,7 @@ fn follower(node: &Node) -> Result<Option<Follower>, FileError> {
 
 /// Reads the cluster's signers and revocation lists, if there is a backup to compare them with.
 pub(super) fn trust(spec: &Cluster, inventory: &Inventory) -> Fact<BTreeMap<String, String>> {
-    let of_hosts = inventory.hosts.iter().map(|host| &host.schedules);
-    let schedules = of_hosts.chain([&inventory.operator.schedules]);
-    let schedules = schedules.filter_map(Fact::known).flatten();
-    let mut runs = schedules.filter_map(|schedule| schedule.last_run.as_ref());
-    if !runs.any(|run| run.files.is_some()) {
+    if !inventory.runs_of_schedules().any(|run| run.files.is_some()) {
         return Fact::NotCollected;
     }
     Fact::Known(trust_in_use(&FileSources {

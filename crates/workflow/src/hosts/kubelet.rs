@@ -98,7 +98,7 @@ pub(crate) fn drop_in_removals(node: &Node) -> Result<Vec<etcdha_plan::Action>, 
 
 /// A Node's name need not be the host's or the member's, and its address may be that of another
 /// interface. The certificate is what the API itself goes by.
-fn certified_name(node: &Node) -> Option<String> {
+pub(crate) fn certified_name(node: &Node) -> Option<String> {
     let subject = first_certificate(&client_certificate(node)?)
         .ok()?
         .subject

@@ -4,7 +4,7 @@
 //! outlive the run.
 
 use std::fs::File;
-use std::io::{self, BufReader, Seek};
+use std::io::{self, BufReader, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,9 +16,11 @@ use etcdha_formats::snapshot::packing::{
 };
 use etcdha_formats::snapshot::segments::Moment;
 use etcdha_formats::snapshot::{SnapshotRecord, record_path};
+use etcdha_host::bulk::Download;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::{scratch, space};
+use etcdha_host::{Host, HostPath, scratch, space, stat};
 use etcdha_model::{ObjectLocation, SnapshotLocation, bytes, hex};
+use jiff::Timestamp;
 
 use crate::config::operator_file::{self, SecretFileError};
 
@@ -33,12 +35,26 @@ const BUFFER_SIZE: usize = 1 << 20;
 pub struct SourceRequest {
     /// The file, or the object of a store.
     pub location: SnapshotLocation,
+    /// The host on which a file is.
+    pub host: Host,
     /// Access to the store.
     pub store: Option<S3Access>,
     /// A file of age identities, for an encrypted snapshot.
     pub identity: Option<PathBuf>,
     /// A directory with space for the plain file, if the snapshot has to be decoded.
     pub scratch: Option<PathBuf>,
+}
+
+impl SourceRequest {
+    /// Returns a file of the host that has the backups.
+    pub(super) fn file(&self, path: &Path) -> HostPath {
+        if self.host.is_local() {
+            // It may be relative to the working directory.
+            path.into()
+        } else {
+            self.host.path(path)
+        }
+    }
 }
 
 /// An open snapshot.
@@ -55,6 +71,43 @@ pub struct Source {
     /// The moment that was chosen from a continuous backup. `file` then has that moment, and the
     /// other fields describe the snapshot that it was built from.
     pub moment: Option<ChosenMoment>,
+}
+
+impl Source {
+    /// Returns what a restore says about it. `is_newest` is as in [`BackupDetails`].
+    pub fn details(&self, is_newest: bool) -> BackupDetails {
+        BackupDetails {
+            record: self.record.as_deref().cloned(),
+            moment: self.moment.map(|chosen| chosen.moment),
+            is_newest,
+        }
+    }
+}
+
+/// What is known of a backup apart from its data.
+#[derive(Clone, Debug, Default)]
+pub struct BackupDetails {
+    pub record: Option<SnapshotRecord>,
+    /// The moment that was built from a continuous backup.
+    pub moment: Option<Moment>,
+    /// True if the operator has named neither a snapshot nor a moment, and has got the newest.
+    pub is_newest: bool,
+}
+
+impl BackupDetails {
+    /// Returns when the cluster had this data, if that was recorded.
+    pub fn time(&self) -> Option<Timestamp> {
+        let taken_at = self.record.as_ref().map(|record| record.taken_at);
+        self.moment.map(|moment| moment.time).or(taken_at)
+    }
+
+    /// Describes the moment of data with this revision, such as `revision 7 of 2026-02-03T04:05:06Z`.
+    pub fn describe_moment(&self, revision: i64) -> String {
+        match self.time() {
+            Some(time) => Moment { revision, time }.to_string(),
+            None => format!("revision {revision}"),
+        }
+    }
 }
 
 /// A moment of a continuous backup that has been built.
@@ -171,7 +224,13 @@ pub async fn open(
     mut watch: impl FnMut(SourceProgress) -> bool,
 ) -> Result<Source, SourceError> {
     let (stored, record) = match &request.location {
-        SnapshotLocation::Path(path) => (files::open_regular(path)?, read_record(path)),
+        SnapshotLocation::Path(path) => {
+            let file = match request.host {
+                Host::Local | Host::Mounted(_) => files::open_regular(request.file(path))?,
+                Host::Ssh(_) => copy_from_host(request, &request.file(path), &mut watch)?,
+            };
+            (file, read_record(&request.file(&record_path(path))))
+        }
         SnapshotLocation::Object(object) => download(request, object, &mut watch).await?,
     };
     let plain = |file| Source {
@@ -245,8 +304,41 @@ pub(super) fn ensure_space(
 }
 
 pub(super) fn scratch_dir(request: &SourceRequest) -> Result<PathBuf, FileError> {
-    let beside = request.location.path().unwrap_or(Path::new("."));
+    let beside = request.location.path().filter(|_| request.host.is_local());
+    let beside = beside.unwrap_or(Path::new("."));
     scratch::directory(request.scratch.as_deref(), beside)
+}
+
+/// Copies a file of another host into an unnamed file of this machine.
+fn copy_from_host(
+    request: &SourceRequest,
+    path: &HostPath,
+    watch: &mut impl FnMut(SourceProgress) -> bool,
+) -> Result<File, SourceError> {
+    let size = stat::require(path)?.size;
+    let directory = scratch_dir(request)?;
+    ensure_space(&request.location, &directory, size)?;
+    let mut file = scratch::unnamed(&directory)?;
+    let write_error = |source| FileError {
+        action: "copy the snapshot into",
+        path: directory.clone(),
+        source,
+    };
+    let (mut download, mut copied) = (Download::of(path.clone()).take(size), 0);
+    let mut buffer = vec![0; BUFFER_SIZE];
+    loop {
+        let count = download.read(&mut buffer);
+        let count = count.map_err(|error| path.error("read", error))?;
+        if count == 0 {
+            file.rewind().map_err(write_error)?;
+            return Ok(file);
+        }
+        file.write_all(&buffer[..count]).map_err(write_error)?;
+        copied += count as u64;
+        if !watch(SourceProgress::Fetched(copied, Some(size))) {
+            return Err(SourceError::Interrupted);
+        }
+    }
 }
 
 /// Downloads an object and its record.
@@ -258,10 +350,15 @@ async fn download(
     let store = request.store.as_ref();
     let store = store.ok_or_else(|| SourceError::NoStore(object.clone()))?;
     let client = S3Client::new(store, &object.bucket)?;
-    let record = client.get(&format!("{}.json", object.key)).await?;
-    let record = record.and_then(|bytes| SnapshotRecord::parse(&bytes).ok());
     let size = client.size_of(&object.key).await?;
     let size = size.ok_or_else(|| SourceError::Missing(object.clone()))?;
+    let record = client.get(&format!("{}.json", object.key)).await;
+    // A snapshot has a digest of its own, and is usable without its record.
+    let record = record.unwrap_or_else(|error| {
+        tracing::warn!("the snapshot is read without its record: {error}");
+        None
+    });
+    let record = record.and_then(|bytes| SnapshotRecord::parse(&bytes).ok());
     let directory = scratch_dir(request)?;
     ensure_space(&request.location, &directory, size)?;
     let mut file = scratch::unnamed(&directory)?;
@@ -322,9 +419,9 @@ pub(super) fn identities(path: &Path) -> Result<Identities, SourceError> {
     })
 }
 
-/// Reads the record next to a snapshot. A missing or invalid one is ignored.
-fn read_record(path: &Path) -> Option<SnapshotRecord> {
-    let bytes = files::read_optional(record_path(path)).ok()??;
+/// Reads the record of a snapshot. A missing or invalid one is ignored.
+fn read_record(path: &HostPath) -> Option<SnapshotRecord> {
+    let bytes = files::read_optional(path).ok()??;
     SnapshotRecord::parse(&bytes).ok()
 }
 

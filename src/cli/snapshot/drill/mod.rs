@@ -7,24 +7,25 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_formats::snapshot::segments::At;
 use etcdha_model::{SnapshotLocation, parse_duration};
 use etcdha_workflow::snapshot;
 use etcdha_workflow::snapshot::drill::{
-    ChooseError, DrillError, DrillEvents, DrillOutcome, DrillPlan, DrillRequest, DrillResult,
-    Phase, SpotKey, choose, find_program, observe, write_metrics,
+    DrillError, DrillEvents, DrillOutcome, DrillPlan, DrillRequest, DrillResult, Phase, SpotKey,
+    choose, find_program, observe, write_metrics,
 };
 use etcdha_workflow::snapshot::restore::ObserveError;
-use etcdha_workflow::snapshot::source::{Source, SourceRequest};
-use etcdha_workflow::snapshot::store::{StoredSnapshot, list_with_segments};
+use etcdha_workflow::snapshot::source::Source;
+use etcdha_workflow::snapshot::store::StoredSnapshot;
 use jiff::Timestamp;
 
 use self::report::{DrillReport, PlanReport};
-use super::list::{list_error, warn_of_future_dates};
-use super::source::{self, OpenError};
+use super::backups::Backups;
+use super::moment_args::MomentArgs;
+use super::refused;
+use super::selection::{self, Purpose};
+use super::source::OpenError;
 use super::store_args::{self, StoreArgs};
 use super::total_loss::Verdict;
-use super::{moment, refused};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Progress, sanitize};
@@ -59,9 +60,10 @@ use crate::cli::session::Session;
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DrillArgs {
-    /// A snapshot, or a directory or s3://BUCKET/PREFIX of snapshots whose newest one is drilled
-    #[arg(value_name = "PATH", value_parser = store_args::location_parser())]
-    path: SnapshotLocation,
+    /// A snapshot, or a directory of backups: a path, NODE:/PATH or s3://BUCKET/PREFIX [default: the
+    /// location of backup: in the cluster file, else /var/backups/etcd on its hosts]
+    #[arg(value_name = "PATH", value_parser = store_args::listed_location_parser())]
+    path: Option<SnapshotLocation>,
 
     /// Secret key that the snapshot is encrypted to, from snapshot keygen; mode 0600
     #[arg(long, value_name = "FILE", help_heading = "Target")]
@@ -105,6 +107,8 @@ pub(super) struct DrillArgs {
     dry_run: bool,
 
     #[command(flatten)]
+    moment: MomentArgs,
+    #[command(flatten)]
     store: StoreArgs,
 }
 
@@ -119,7 +123,6 @@ fn parse_deadline(text: &str) -> Result<Duration, String> {
 impl DrillArgs {
     fn request(&self) -> DrillRequest {
         DrillRequest {
-            source: self.path.clone(),
             etcd: self.etcd.clone(),
             search: std::env::var_os("PATH"),
             spot_keys: self.spot_key.clone(),
@@ -131,15 +134,14 @@ impl DrillArgs {
 
 pub(super) fn run(args: &DrillArgs, session: &Session, output: &Output) -> Outcome {
     let request = args.request();
-    let planned = make_plan(args, &request, output);
+    let planned = make_plan(args, &request, session, output);
     if args.dry_run {
         output.emit(&PlanReport(&planned?.0))?;
         return Ok(ExitCode::Done);
     }
-    let made = planned.and_then(|(plan, source_request)| {
+    let made = planned.and_then(|(plan, backups)| {
         let drilled = drill(&plan, output)?;
-        let open = || source::open_files_at(&source_request, &plan.source);
-        let total_loss = Verdict::of_opened(&plan.source, &args.store, session, open)?;
+        let total_loss = Verdict::of_opened(&plan.source, &backups, session)?;
         Ok((plan, drilled, total_loss))
     });
     let (plan, drilled, total_loss) = made.inspect_err(|error| {
@@ -183,26 +185,15 @@ impl DrillArgs {
 fn make_plan(
     args: &DrillArgs,
     request: &DrillRequest,
+    session: &Session,
     output: &Output,
-) -> Result<(DrillPlan, SourceRequest), CliError> {
+) -> Result<(DrillPlan, Backups), CliError> {
     let program = find_program(request.etcd.as_deref(), request.search.as_deref())
         .map_err(CliError::refusal)?;
-    let store = args.store.access([&args.path])?;
-    let now = Timestamp::now();
-    let stored = block_on(choose(&request.source, store.as_ref(), now))?;
-    let stored = stored.map_err(|error| match error {
-        ChooseError::Read(error) => list_error(error),
-        ChooseError::Refused(refusal) => refused(refusal),
-    })?;
-    warn_of_future_dates(std::slice::from_ref(&stored), now, output);
-    let source_request = SourceRequest {
-        location: stored.location.clone(),
-        store,
-        identity: args.identity.clone(),
-        scratch: Some(args.scratch.clone()),
-    };
-    let source = open(&args.path, &stored, &source_request, output);
-    let source = source.map_err(OpenError::into_cli_error)?;
+    let mut backups = Backups::find(args.path.as_ref(), &args.store, session)?;
+    backups.request.identity.clone_from(&args.identity);
+    backups.request.scratch = Some(args.scratch.clone());
+    let (stored, source) = open(&backups, &args.moment, output)?;
     let progress = output.progress(format!("read {}", stored.location));
     let watch = |done: u64, total: u64| {
         progress.length(total);
@@ -226,30 +217,33 @@ fn make_plan(
     for warning in &plan.warnings {
         output.warn(warning);
     }
-    Ok((plan, source_request))
+    Ok((plan, backups))
 }
 
-/// Opens the snapshot that was chosen at `place`, with the segments that continue it there.
+/// Opens what a restore would read, and returns it with the snapshot that it is built on.
 fn open(
-    place: &SnapshotLocation,
-    stored: &StoredSnapshot,
-    request: &SourceRequest,
+    backups: &Backups,
+    wanted: &MomentArgs,
     output: &Output,
-) -> Result<Source, OpenError> {
-    if *place != stored.location {
-        let listing = list_with_segments(place, request.store.as_ref(), Timestamp::now());
-        let mut found = block_on(listing)?.map_err(list_error)?;
-        if stored.as_base(Timestamp::now()).is_some() && !found.timelines.is_empty() {
-            // A restore would fall back on an older snapshot, but a drill is to reveal the damage.
-            found.snapshots = vec![stored.clone()];
-            let request = SourceRequest {
-                location: place.clone(),
-                ..request.clone()
-            };
-            return moment::open(&request, &found, At::Latest, output);
-        }
+) -> Result<(StoredSnapshot, Source), CliError> {
+    let place = &backups.request.location;
+    let mut snapshots = if backups.is_directory {
+        backups.list(false)?.snapshots
+    } else {
+        Vec::from_iter(backups.examine()?)
+    };
+    if wanted.is_empty() || snapshots.is_empty() {
+        choose(place, snapshots.last().cloned()).map_err(refused)?;
     }
-    source::open_at(request, output)
+    let source = selection::open(backups, wanted, Purpose::Check, output);
+    let source = source.map_err(OpenError::into_cli_error)?;
+    snapshots.retain(|stored| stored.location.name() == source.location.name());
+    if snapshots.is_empty() {
+        // A job has saved it in the meantime.
+        snapshots.extend(backups.with_snapshot(&source.location).examine()?);
+    }
+    let stored = choose(place, snapshots.pop()).map_err(refused)?;
+    Ok((stored, source))
 }
 
 fn drill(plan: &DrillPlan, output: &Output) -> Result<DrillResult, CliError> {

@@ -1,19 +1,24 @@
 //! `etcdha restore`.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_model::{ClusterSpec, NodeName, RefusalId};
-use etcdha_plan::{Action, Context};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
+use etcdha_plan::{Action, Context, Request};
+use etcdha_workflow::apply::rebuild::{Reported, wait_for_leases};
 use etcdha_workflow::cluster::restore::{
     ClusterRestoreRequest, DEFAULT_BUMP, Observed, PlannedRestore, bump_after_earlier_restores,
     observe, observe_snapshot, plan,
 };
+use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
+use etcdha_workflow::snapshot::source::Source;
 use etcdha_workflow::{Cluster, Refusal};
 
-use super::super::{moment, source};
+use super::super::moment;
+use super::super::selection::Purpose;
 use super::cluster_report::ClusterRestoreReport;
 use super::rebuild::{self, RebuildArgs};
 use super::request::{absolute, absolute_location};
@@ -22,10 +27,11 @@ use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::output::Output;
 use crate::cli::output::json::v1;
+use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
+use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
 /// Restores the cluster, or rebuilds it if all its hosts are bare. The former spelling of the command
@@ -43,13 +49,14 @@ pub(super) fn run(
         let fix = "or take the one in an encrypted backup: --identity FILE";
         return Err(cluster_source::no_file().fix(fix));
     }
-    let source = match source::open_latest(&args.source, output) {
-        Ok(source) => source,
+    ensure_moment_is_same(args, own.as_ref(), session)?;
+    let (backups, source) = match args.source.open(Purpose::Restore, session, output) {
+        Ok(opened) => opened,
         Err(open_error) => return open_error.end(output),
     };
     let spec = match (rebuilding, own) {
         (Some(rebuilding), own) => {
-            match rebuild::run(args, rebuilding, own, &source, session, output)? {
+            match rebuild::run(args, rebuilding, own, (&backups, &source), session, output)? {
                 ControlFlow::Break(code) => return Ok(code),
                 ControlFlow::Continue(spec) => spec,
             }
@@ -57,13 +64,38 @@ pub(super) fn run(
         (None, Some(own)) => cluster_source::connect(own.checked.spec, session),
         (None, None) => return Err(cluster_source::no_file()),
     };
-    let mut request = request(args, spec)?;
-    request.snapshot = absolute_location(&source.location)?;
-    request.opened = Some(source.file.clone());
+    let is_newest = backups.is_directory && args.source.moment.is_empty();
+    let request = request(args, spec, &source, is_newest)?;
     let may_raise_bump = args.bump_revision.is_none();
     let mut restore = ClusterRestore::plan(request, may_raise_bump, &args.etcd, output)?;
     restore.moment = moment::document(&source);
     restore.apply(args.change, session, output)
+}
+
+/// Refuses to continue an interrupted restore with a time such as `10 minutes ago`, which has moved on
+/// since, perhaps beyond the mistake.
+fn ensure_moment_is_same(
+    args: &CommonArgs,
+    own: Option<&ClusterFile>,
+    session: &Session,
+) -> Result<(), CliError> {
+    let is_relative = args.source.moment.at.is_some_and(|typed| typed.is_relative);
+    let Some(file) = own.filter(|_| is_relative) else {
+        return Ok(());
+    };
+    cluster_source::connect(file.checked.spec.clone(), session);
+    session.run.fetch_receipts().map_err(receipt_error)?;
+    let moment_of = |request: &Request| request.options.as_ref()?.get("at")?.first().cloned();
+    let interrupted = session.run.interrupted().and_then(|it| it.request.as_ref());
+    match interrupted.and_then(moment_of) {
+        Some(chosen) if Some(&chosen) != moment_of(session.run.request()).as_ref() => {
+            let what = format!(
+                "an interrupted restore has chosen {chosen}, and --at now means another moment"
+            );
+            Err(CliError::refused(RefusalId::UnfinishedRun, what).fix("finish it: etcdha resume"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// A planned cluster restore.
@@ -132,9 +164,15 @@ impl ClusterRestore {
         output: &Output,
     ) -> Outcome {
         let (request, planned) = (&self.request, self.planned);
-        let members = request.spec.all_but_workers();
+        let has_step = |worker: &&MemberSpec| {
+            let mut steps = planned.plan.steps.iter();
+            steps.any(|step| step.on.to_string() == worker.name.as_str())
+        };
+        let workers = request.spec.workers().filter(has_step);
+        let members = request.spec.all_but_workers().chain(workers);
         let members = members.filter(|member| !request.is_left_out(&member.name));
         let mut nodes = request.spec.nodes(members);
+        let timeout = self.access.timeout;
         nodes.push(operator_node());
         let context = Context {
             nodes,
@@ -163,8 +201,48 @@ impl ClusterRestore {
             }
         };
         (report.is_complete, report.moment) = (self.is_complete, self.moment);
+        // The changes are complete, whatever else turns out to be wrong.
+        session.run.succeeded();
+        report.nodes = wait_for_nodes(request, &planned, timeout, output)?;
         output.emit(&report)?;
-        Ok(ExitCode::Done)
+        Ok(if report.nodes.silent.is_empty() {
+            ExitCode::Done
+        } else {
+            ExitCode::Problems
+        })
+    }
+}
+
+/// Returns which nodes of the cluster file have reported to the restored cluster.
+fn wait_for_nodes(
+    request: &ClusterRestoreRequest,
+    planned: &PlannedRestore,
+    timeout: Duration,
+    output: &Output,
+) -> Result<Reported, CliError> {
+    if planned.nodes.is_empty() {
+        return Ok(Reported::default());
+    }
+    let (names, first_revision) = (Some(&planned.nodes[..]), planned.cluster.first_revision);
+    let waiting = output.progress("waiting for every node to renew its Lease");
+    let reported = block_on(wait_for_leases(
+        &request.spec,
+        names,
+        first_revision,
+        timeout,
+    ))?;
+    match reported {
+        Ok(reported) => {
+            waiting.done();
+            Ok(reported)
+        }
+        // The restore may have used --kubeconfig, because no master has an admin.conf.
+        Err(error) => {
+            waiting.failed();
+            let why = etcd::observe_error(error).one_line();
+            output.warn(sanitize(&format!("the nodes are not checked: {why}")));
+            Ok(Reported::default())
+        }
     }
 }
 
@@ -210,12 +288,19 @@ pub(in crate::cli) fn ensure_members_remain(
     Ok(())
 }
 
-fn request(args: &CommonArgs, spec: Cluster) -> Result<ClusterRestoreRequest, CliError> {
+fn request(
+    args: &CommonArgs,
+    spec: Cluster,
+    source: &Source,
+    is_newest: bool,
+) -> Result<ClusterRestoreRequest, CliError> {
     ensure_members_remain(&spec, &args.without)?;
     let kubeconfig = args.kubeconfig.as_deref().map(absolute).transpose()?;
     Ok(ClusterRestoreRequest {
-        snapshot: absolute_location(args.source.location()?)?,
-        opened: None,
+        snapshot: absolute_location(&source.location)?,
+        opened: Some(source.file.clone()),
+        backup: source.details(is_newest),
+        from_other_cluster: args.from_other_cluster,
         without: args.without.clone(),
         bump: args.bump_revision.unwrap_or(DEFAULT_BUMP),
         skip_hash_check: args.skip_hash_check,

@@ -6,13 +6,14 @@ use etcdha_host::stat;
 use etcdha_model::{counted, shell_word};
 use etcdha_plan::{Action, Applied, Receipt, Step, StepRecord};
 use etcdha_planner::examine::v2_keys;
+use etcdha_workflow::apply::rebuild::Reported;
 use etcdha_workflow::cluster::restore::{ClusterRestoreRequest, PlannedRestore};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Page, Report, Table, elapsed, sanitize};
+use crate::cli::output::{Page, Report, Style, Table, elapsed, sanitize};
 
 /// A restored cluster.
 pub(super) struct ClusterRestoreReport<'a> {
@@ -27,6 +28,7 @@ pub(super) struct ClusterRestoreReport<'a> {
     pub(super) is_complete: Option<bool>,
     /// The moment of a continuous backup that is restored.
     pub(super) moment: Option<v1::ChosenMoment>,
+    pub(super) nodes: Reported,
 }
 
 /// How long it took.
@@ -54,6 +56,7 @@ impl<'a> ClusterRestoreReport<'a> {
             receipt: None,
             is_complete: None,
             moment: None,
+            nodes: Reported::default(),
         }
     }
 
@@ -149,6 +152,8 @@ impl Report for ClusterRestoreReport<'_> {
                 })
                 .collect(),
             apiservers: self.apiservers.clone(),
+            reporting_nodes: self.nodes.renewed,
+            silent_nodes: self.nodes.silent.clone(),
             proven_at: self.planned.verified_at.map(|at| at.to_string()),
             recovery_seconds: self.times.map(|times| times.recovery.as_secs_f64()),
             down_seconds: self.times.and_then(|times| Some(times.down?.as_secs_f64())),
@@ -187,6 +192,13 @@ impl Report for ClusterRestoreReport<'_> {
         if !self.planned.dropped_v2_keys.is_empty() {
             let keys = v2_keys::describe(&self.planned.dropped_v2_keys);
             page.line(format!("The {} are only in the old data.", sanitize(&keys)));
+        }
+        if self.nodes.renewed > 0 {
+            let nodes = counted(self.nodes.renewed, "node");
+            page.line(format!("The restored cluster has heard from {nodes}."));
+        }
+        for problem in self.nodes.problems() {
+            page.remark(&Style::Warn.paint("warning:"), &sanitize(&problem));
         }
         let name = &self.request.spec.name;
         let Some(receipt) = &self.receipt else {

@@ -19,6 +19,7 @@ use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
+use crate::cli::snapshot::selection::Purpose;
 use crate::cli::snapshot::source::{self, OpenError};
 use crate::cli::{apply, cluster_source, etcd};
 
@@ -30,7 +31,8 @@ pub(super) fn run(
     session: &Session,
     output: &Output,
 ) -> Result<Option<ExitCode>, CliError> {
-    let is_about_data = args.source.has_moment() || args.bump_revision.is_some();
+    let is_about_data =
+        !args.source.moment.is_empty() || args.bump_revision.is_some() || args.from_other_cluster;
     if args.replace_running || is_about_data || !args.without.is_empty() {
         return Ok(None);
     }
@@ -63,13 +65,15 @@ pub(super) fn run(
         .ensure_repairable(is_restoring_data)
         .map_err(refused)?;
     let (mut backup, mut saved_cluster) = (None, None);
-    if args.source.location().is_ok() {
-        let opened = source::open(&args.source, output).map_err(OpenError::into_cli_error)?;
+    // Without a key, no backup has files that could be used.
+    if args.source.has_location() || args.source.has_identity() {
+        let opened = args.source.open(Purpose::Snapshot, session, output);
+        let (backups, opened) = opened.map_err(OpenError::into_cli_error)?;
         saved_cluster = opened
             .record
             .as_ref()
             .and_then(|it| it.cluster.id.parse().ok());
-        backup = source::open_best_files(&args.source, &opened, output)
+        backup = source::open_best_files(&backups, &opened, output)
             .map_err(OpenError::into_cli_error)?;
     }
     let scope = Scope::cluster(&request.spec);

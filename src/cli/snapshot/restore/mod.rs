@@ -22,7 +22,8 @@ use self::report::RestoreReport;
 use self::request::absolute_location;
 use super::refused;
 use super::save::file_error;
-use super::source::{self, SourceArgs};
+use super::selection::Purpose;
+use super::source::SourceArgs;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
@@ -179,6 +180,10 @@ struct CommonArgs {
     #[arg(long, alias = "replace-living", help_heading = "Behaviour")]
     replace_running: bool,
 
+    /// Accept the data of another cluster, or data from a time with other Kubernetes CAs
+    #[arg(long, help_heading = "Behaviour")]
+    from_other_cluster: bool,
+
     /// How long to wait for programs to stop, for members to serve and for each
     /// apiserver
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_wait,
@@ -196,7 +201,7 @@ struct CommonArgs {
 /// Hides the flags that `snapshot restore` only takes together with `--cluster`.
 fn hide_flags_for_clusters(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
-        "without" | "replace_running" => flag.hide(true).requires("cluster"),
+        "without" | "replace_running" | "from_other_cluster" => flag.hide(true).requires("cluster"),
         "kubeconfig" | "wait" | "endpoints" | "cacert" | "cert" | "key" | "user" | "timeout" => {
             flag.hide(true)
         }
@@ -205,6 +210,9 @@ fn hide_flags_for_clusters(flag: Arg) -> Arg {
 }
 
 /// Restore the cluster from a backup, even if all masters are lost
+///
+/// Without FILE it takes the latest moment of the backups that the cluster file declares, or of those
+/// on the hosts. Its plan begins with whose data that is, and with what will be lost.
 ///
 /// Writes the new data beside the old on every host, stops the apiservers and etcd, and swaps the
 /// data. Then it starts etcd, compares each member with the snapshot, and starts the apiservers one
@@ -221,7 +229,8 @@ fn hide_flags_for_clusters(flag: Arg) -> Arg {
 /// `etcdha recover` may lose nothing.
 ///
 /// Examples:
-///   $ etcdha restore /var/backups/etcd/
+///   $ etcdha restore --identity backup.key
+///   $ etcdha restore --identity backup.key --before-delete namespace/shop --replace-running
 ///   $ etcdha restore etcd.db --without m3
 ///   $ etcdha restore --files-only
 ///   $ etcdha restore s3://etcd-backups/prod/ --identity backup.key --member m4=10.0.0.14
@@ -229,7 +238,7 @@ fn hide_flags_for_clusters(flag: Arg) -> Arg {
 /// Exit codes: 0 restored, now or before; 1 failed and rolled back; 3 refused; 4 failed after
 /// the point of no return, run it again; 5 the backup is damaged, or a problem remains
 #[derive(Args, Debug)]
-#[command(verbatim_doc_comment, mut_args(make_backup_optional))]
+#[command(verbatim_doc_comment)]
 pub(in crate::cli) struct RestoreClusterArgs {
     #[command(flatten)]
     common: CommonArgs,
@@ -238,7 +247,7 @@ pub(in crate::cli) struct RestoreClusterArgs {
     /// needed only if no other host has them
     #[arg(
         long,
-        conflicts_with_all = ["member", "without", "replace_running", "bump_revision", "at"],
+        conflicts_with_all = ["member", "without", "replace_running", "bump_revision", "moment", "from_other_cluster"],
         help_heading = "Behaviour"
     )]
     files_only: bool,
@@ -260,22 +269,13 @@ pub(in crate::cli) fn restore_cluster(
     cluster::run(&args.common, Some(&args.rebuild), session, output)
 }
 
-fn make_backup_optional(argument: Arg) -> Arg {
-    match argument.get_id().as_str() {
-        "file" => argument
-            .required(false)
-            .required_unless_present("files_only"),
-        _ => argument,
-    }
-}
-
 pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
     if args.cluster {
         return cluster::run(&args.common, None, session, output);
     }
     let mut request = args.request(session, output)?;
-    let source = match source::open(&args.common.source, output) {
-        Ok(source) => source,
+    let source = match args.common.source.open(Purpose::Snapshot, session, output) {
+        Ok((_, source)) => source,
         Err(open_error) => return open_error.end(output),
     };
     request.snapshot = absolute_location(&source.location)?;

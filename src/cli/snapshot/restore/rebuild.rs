@@ -29,6 +29,7 @@ use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::packages::PackagesArgs;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
+use crate::cli::snapshot::backups::Backups;
 use crate::cli::snapshot::moment;
 use crate::cli::snapshot::source;
 use crate::cli::status::print_control_plane;
@@ -65,13 +66,12 @@ pub(super) fn run(
     args: &CommonArgs,
     rebuilding: &RebuildArgs,
     own: Option<ClusterFile>,
-    source: &Source,
+    (backups, source): (&Backups, &Source),
     session: &Session,
     output: &Output,
 ) -> Result<ControlFlow<ExitCode, Cluster>, CliError> {
     let open_files = || {
-        source::open_best_files(&args.source, source, output)
-            .map_err(source::OpenError::into_cli_error)
+        source::open_best_files(backups, source, output).map_err(source::OpenError::into_cli_error)
     };
     // An ordinary restore must work even if the files beside the snapshot are damaged.
     let mut backup = if own.is_none() { open_files()? } else { None };
@@ -121,7 +121,7 @@ pub(super) fn run(
         lost,
         snapshot: absolute_location(&source.location)?,
         opened: source.file.clone(),
-        record: source.record.as_deref().cloned(),
+        details: source.details(false),
         backup,
         skip_hash_check: args.skip_hash_check,
         allow_newer: args.allow_newer,
@@ -231,7 +231,7 @@ async fn plan_and_apply(
     if spec.control_planes().next().is_some() {
         let access = etcd::access(&args.etcd, Some(&spec))?;
         let waiting = output.progress("waiting for every node to renew its Lease");
-        let nodes = rebuild::wait_for_leases(&spec, first_revision, access.timeout).await;
+        let nodes = rebuild::wait_for_leases(&spec, None, first_revision, access.timeout).await;
         report.nodes = Some(nodes.map_err(etcd::observe_error)?);
         waiting.done();
         let status = Box::pin(apply::verify(&spec, &access, &session.run, true)).await;
@@ -262,14 +262,7 @@ struct RebuildReport {
 
 impl RebuildReport {
     fn problems(&self) -> Vec<String> {
-        let silent = self.nodes.iter().flat_map(|nodes| &nodes.silent);
-        let silent = silent.map(|name| {
-            format!(
-                "the kubelet of {name} has not renewed its Lease, so Kubernetes will move its pods \
-                 in five minutes; fix: start that host, and run etcdha apply with {name} in the \
-                 cluster file"
-            )
-        });
+        let silent = self.nodes.iter().flat_map(Reported::problems);
         let others = self.control_plane.iter().flat_map(|it| lines(&it.problems));
         silent.chain(others).collect()
     }

@@ -108,7 +108,8 @@ impl RestoreArgs {
         }
         let node = spec.as_ref().zip(member).map(|(spec, it)| spec.node(it));
         Ok(RestoreRequest {
-            snapshot: self.snapshot()?,
+            // The caller knows it when it has opened the backup.
+            snapshot: PathBuf::new(),
             opened: None,
             node: node.unwrap_or_else(operator_node),
             member: name,
@@ -122,11 +123,6 @@ impl RestoreArgs {
             allow_newer: self.common.allow_newer,
             owner: self.owner(member.and(spec.as_deref()))?,
         })
-    }
-
-    /// Returns the snapshot argument as an absolute path or URL.
-    pub(super) fn snapshot(&self) -> Result<PathBuf, CliError> {
-        absolute_location(self.common.source.location()?)
     }
 
     /// Finds the member in the cluster file. `None` if `--initial-cluster` is given and the file

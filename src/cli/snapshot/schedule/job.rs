@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_clients::s3::S3Access;
 use etcdha_formats::snapshot::schedule::Cadence;
 use etcdha_model::{SnapshotLocation, TimeOfDay, parse_duration};
 use etcdha_workflow::snapshot::files::FileSources;
@@ -173,6 +174,10 @@ impl JobArgs {
             None => cluster_source::load_optional(session)?,
         };
         let access = etcd::access(&self.etcd, spec.as_ref())?;
+        let store = match spec {
+            Some(_) => self.store.completed(session, self.places()),
+            None => self.store.clone(),
+        };
         let request = SaveRequest {
             // The trailing slash makes it a directory, whether or not it exists.
             location: self.place.join(""),
@@ -184,7 +189,7 @@ impl JobArgs {
             },
             scratch: self.pack.scratch.clone(),
             spares_etcd: true,
-            store: self.store.access(self.places())?,
+            store: store.access(self.places())?.map(S3Access::patient),
             endpoint: None,
             cluster_name: spec
                 .map(|it| it.spec.name)

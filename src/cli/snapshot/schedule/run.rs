@@ -7,12 +7,15 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_formats::snapshot::history::Evidence;
 use etcdha_formats::snapshot::schedule::{Cadence, LastRun, Metrics, Share};
 use etcdha_model::SnapshotLocation;
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot::files::is_elsewhere;
 use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
-use etcdha_workflow::snapshot::schedule::{Telemetry, last_saved, record_run};
+use etcdha_workflow::snapshot::schedule::{
+    Telemetry, last_before_empty_start, last_run, last_saved, record_run,
+};
 use etcdha_workflow::snapshot::store::{PruneRequest, SnapshotListing, State, list_snapshots};
 use jiff::{SignedDuration, Timestamp};
 
@@ -25,6 +28,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
+use crate::cli::snapshot::list::started_empty;
 use crate::cli::snapshot::{prune, save};
 
 /// The backoff after a failed run; doubled after each further failure.
@@ -87,17 +91,28 @@ pub(super) fn cluster_name(text: &str) -> Result<String, &'static str> {
 }
 
 impl RunArgs {
-    /// Writes the status file, if there is one.
+    /// Writes the status file, if there is one. `lost` is the last snapshot from before an empty start.
     fn record(
         &self,
         took: Duration,
         saved: Option<&Saved>,
+        lost: Option<Evidence>,
         error: Option<String>,
     ) -> Result<(), CliError> {
         let Some(path) = &self.status_file else {
             return Ok(());
         };
+        // Runs fail while etcd is down, and what was saved before matters most when it is back.
+        let (last_saved, before_empty_start) = match (saved, last_run(path)) {
+            (None, Some(previous)) => (previous.last_saved, previous.before_empty_start),
+            (saved, _) => (
+                saved.map(|saved| Box::new(Evidence::of_record(&saved.record))),
+                lost.map(Box::new),
+            ),
+        };
         let run = LastRun {
+            last_saved,
+            before_empty_start,
             finished_at: Timestamp::now(),
             duration_seconds: took.as_secs(),
             every_seconds: self.job.every.as_secs(),
@@ -122,7 +137,7 @@ impl RunArgs {
 
     /// Records an error that ends the command before its first run.
     fn not_started(&self, error: CliError) -> CliError {
-        match self.record(Duration::ZERO, None, Some(error.one_line())) {
+        match self.record(Duration::ZERO, None, None, Some(error.one_line())) {
             Ok(()) => error,
             Err(unrecorded) => error.and(unrecorded),
         }
@@ -188,6 +203,10 @@ impl Job<'_> {
             ..self.request.clone()
         };
         let saved = save::save_now(&request, &self.access, self.output).await;
+        let lost = match &saved {
+            Ok(saved) => self.warn_of_empty_start(saved).await,
+            Err(_) => None,
+        };
         let pruned = match &saved {
             Ok(saved) => self.prune(saved).await,
             // Don't prune after a failure: the existing snapshots may be the last ones.
@@ -215,10 +234,20 @@ impl Job<'_> {
         });
         let recorded = self
             .args
-            .record(since.elapsed(), saved.as_ref().ok(), error);
+            .record(since.elapsed(), saved.as_ref().ok(), lost, error);
         saved?;
         pruned.and(published).and(recorded)?;
         Ok(code)
+    }
+
+    /// Returns the last snapshot from before an empty start, if the cluster has had one.
+    async fn warn_of_empty_start(&self, saved: &Saved) -> Option<Evidence> {
+        let previous = self.args.status_file.as_deref().and_then(last_run);
+        let (place, store) = (&self.args.job.place, self.request.store.as_ref());
+        let saved = Evidence::of_record(&saved.record);
+        let lost = last_before_empty_start(place, store, &saved, previous.as_ref()).await?;
+        self.output.warn(started_empty(&lost));
+        Some(lost)
     }
 
     /// Waits for a second in which no other job of the same store starts.
@@ -241,6 +270,7 @@ impl Job<'_> {
             yes: true,
             dry_run: false,
         };
+        let mut failures = Vec::new();
         for place in self.args.job.places() {
             let mut retention = retention;
             if let (Some(share), SnapshotLocation::Object(_)) = (self.args.share, place) {
@@ -254,15 +284,21 @@ impl Job<'_> {
                     .chain(&saved.copies)
                     .cloned()
                     .collect(),
+                removes_lost_data: false,
                 upload_age: UPLOAD_AGE,
                 now: Timestamp::now(),
             };
             let store = self.request.store.as_ref();
             // Separate from the operator's receipts, or `undo` would find only the latest pruning.
             let run = self.run.with_state(self.run.state().join("schedule"));
-            prune::prune(&request, store, args, &run, self.output).await?;
+            // A location that fails must not let the others fill up.
+            failures.extend(
+                prune::prune(&request, store, args, &run, self.output)
+                    .await
+                    .err(),
+            );
         }
-        Ok(())
+        CliError::all(failures).map_or(Ok(()), Err)
     }
 
     /// Runs forever, taking a snapshot whenever one is due.

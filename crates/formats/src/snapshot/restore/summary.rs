@@ -3,6 +3,7 @@
 use super::{ProgressFn, RestoreError};
 use crate::datadir::bolt::{Image, ReadAt};
 use crate::datadir::schema::AlarmMember;
+use crate::snapshot::history::DataOrigin;
 use crate::snapshot::verify::{Severity, VerifiedContents, verify_contents};
 
 /// What an image holds.
@@ -15,7 +16,7 @@ pub struct SnapshotSummary {
     pub stored_revision: i64,
     /// The number of entries in all buckets.
     pub entries: u64,
-    /// The storage version; since 3.6.
+    /// The storage version, if the release that wrote it has one; since 3.6.
     pub storage_version: Option<String>,
     /// Version of the cluster that wrote it.
     pub cluster_version: Option<String>,
@@ -23,6 +24,8 @@ pub struct SnapshotSummary {
     pub downgrade_to: Option<String>,
     /// The keys of Kubernetes' encryption at rest that live values need, such as `aescbc:v1:key1`.
     pub encryption_keys: Vec<String>,
+    /// What its keys show about where they have come from.
+    pub origin: DataOrigin,
     /// Active alarms.
     pub alarms: Vec<AlarmMember>,
     /// Names of the members.
@@ -55,14 +58,19 @@ pub fn summarize<R: ReadAt + Sync>(
 
 impl SnapshotSummary {
     fn of(page_size: u32, contents: VerifiedContents) -> Self {
+        // etcd 3.5 neither reads nor corrects the storage version of a newer snapshot that was restored.
+        let cluster_version = contents.cluster_version.as_deref().unwrap_or_default();
+        let is_left_over = contents.downgrade_to.is_none()
+            && (cluster_version.starts_with("3.4.") || cluster_version.starts_with("3.5."));
         Self {
             revision: contents.meta.current_revision(contents.last_revision),
             stored_revision: contents.last_revision,
             entries: contents.entries,
-            storage_version: contents.meta.storage_version,
+            storage_version: contents.meta.storage_version.filter(|_| !is_left_over),
             cluster_version: contents.cluster_version,
             downgrade_to: contents.downgrade_to,
             encryption_keys: contents.encryption_keys,
+            origin: contents.origin,
             alarms: contents.alarms,
             members: contents.members,
             page_size,

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::snapshot::history::Evidence;
 use crate::snapshot::saved_files::RecordedFiles;
 
 /// How late a run may be on top of its jitter and duration, in seconds.
@@ -30,6 +31,12 @@ pub struct LastRun {
     /// Whether the snapshot, or a copy of it, is stored off the cluster's hosts, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_elsewhere: Option<bool>,
+    /// The last snapshot that this run or an earlier one has saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_saved: Option<Box<Evidence>>,
+    /// The last snapshot from before an empty start, if the job has saved the emptied cluster since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before_empty_start: Option<Box<Evidence>>,
 }
 
 impl LastRun {
@@ -78,7 +85,7 @@ mod tests {
             let finished_at = Timestamp::from_second(second).unwrap();
             let run = LastRun {
                 finished_at, duration_seconds, every_seconds, jitter_seconds, snapshot, error,
-                files: None, is_elsewhere: None,
+                files: None, is_elsewhere: None, last_saved: None, before_empty_start: None,
             };
             prop_assert!(!run.is_overdue(finished_at));
             prop_assert_eq!(LastRun::parse(run.to_json().as_bytes()).unwrap(), run);

@@ -4,9 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use etcdha_model::{Refusal, RefusalId};
-use jiff::Timestamp;
+use jiff::{Timestamp, Zoned};
 
-use super::{Base, Moment, Period};
+use super::{Base, Moment, Period, typed_time};
 
 /// The value of `--at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,20 @@ impl FromStr for At {
         let at = revision.map(Self::Revision).or_else(time);
         at.ok_or(
             "expected latest, a revision, or a time with its zone, such as 2026-02-03T14:05:00Z",
+        )
+    }
+}
+
+impl At {
+    /// Parses a moment as people type it. `now` is the present time, in the zone in which a time
+    /// without one is meant.
+    ///
+    /// # Errors
+    /// The text is no moment.
+    pub fn parse_typed(text: &str, now: &Zoned) -> Result<Self, &'static str> {
+        let exact = text.trim().parse().ok();
+        exact.or_else(|| typed_time::parse(text, now).map(Self::Time)).ok_or(
+            "expected latest, a revision, or a time, such as '2026-02-03 14:05 UTC' or '10 minutes ago'",
         )
     }
 }
@@ -149,12 +163,31 @@ fn in_gap(periods: &[Period<'_>], at: At) -> Refusal {
             flags.push(format!("--at {}", moment.revision));
         }
     }
+    if let Some(meant) = time_like(at) {
+        let what = format!("{what}\na number is taken for a revision");
+        let fix = format!("if you mean a time: --at {meant}");
+        return Refusal::new(RefusalId::MomentNotRestorable, what, fix);
+    }
     let fix = if flags.is_empty() {
         "see what is there: etcdha snapshot list LOCATION".to_owned()
     } else {
         format!("name a moment that can be restored: {}", flags.join(" or "))
     };
     Refusal::new(RefusalId::MomentNotRestorable, what, fix)
+}
+
+/// Returns how to type the time that a revision looks like: a date, or the seconds since 1970.
+fn time_like(at: At) -> Option<String> {
+    let At::Revision(number) = at else {
+        return None;
+    };
+    match jiff::civil::Date::strptime("%Y%m%d", number.to_string()) {
+        Ok(date) if (2020..2100).contains(&date.year()) => Some(format!("'{date} HH:MM'")),
+        // Restores lead to revisions just above a multiple of 1,000,000,000.
+        _ => (1_700_000_000..2_000_000_000)
+            .contains(&number)
+            .then(|| format!("@{number}")),
+    }
 }
 
 fn ambiguous(revision: i64, found: &[(Moment, &Period<'_>)]) -> Refusal {

@@ -6,6 +6,7 @@
 mod build;
 mod checkpoint;
 mod choose;
+mod deletion;
 mod format;
 mod name;
 #[cfg(test)]
@@ -13,12 +14,14 @@ mod period_tests;
 mod periods;
 #[cfg(test)]
 mod tests;
+mod typed_time;
 
 pub use build::{Appended, BuildError, History};
 pub use checkpoint::{Checkpoint, Settings};
 pub use choose::{At, Choice, Stop, choose};
+pub use deletion::{Deletion, DeletionSearch, KeySelector};
 pub use format::{
     Changes, MAX_SEGMENT_BYTES, Position, Segment, SegmentError, SegmentWriter, Window,
 };
 pub use name::{ListedSegment, ListedTimeline, SEGMENTS, SegmentName, TimelineName};
-pub use periods::{Base, Gap, Moment, Period, Retained, gaps, periods, retain};
+pub use periods::{Base, Gap, Moment, Period, Retained, gaps, periods, retain, retain_by_period};

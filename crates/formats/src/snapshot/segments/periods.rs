@@ -261,10 +261,18 @@ pub fn retain<'a>(
     periods: &[Period<'a>],
     horizon_of: impl Fn(&str) -> Option<Moment>,
 ) -> Retained<'a> {
+    retain_by_period(periods, |period| horizon_of(&period.cluster))
+}
+
+/// Like [`retain`], with a horizon for each period. One cluster id can have several histories.
+pub fn retain_by_period<'a>(
+    periods: &[Period<'a>],
+    horizon_of: impl Fn(&Period<'a>) -> Option<Moment>,
+) -> Retained<'a> {
     let mut retained = Retained::default();
     let mut runs = Vec::new();
     for period in periods.iter().filter(|period| !period.runs.is_empty()) {
-        let (horizon, end) = (horizon_of(&period.cluster), period.end());
+        let (horizon, end) = (horizon_of(period), period.end());
         let is_over = |it: Moment| end.time < it.time && end.revision <= it.revision;
         let mut bases = period.bases.iter();
         let base = bases.rfind(|base| horizon.is_some_and(|it| base.moment.time <= it.time));

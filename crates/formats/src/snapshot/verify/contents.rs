@@ -7,6 +7,7 @@ use prost::Message;
 use super::super::encrypted_values::encryption_keys;
 use super::super::error::SnapshotError;
 use super::super::hash_kv::HashKv;
+use super::super::history::DataOrigin;
 use super::super::keys::{KeyScan, Orphans};
 use super::super::meta_bucket::{MetaBucket, StorageVersion};
 use super::super::progress::{ProgressFn, REPORT_INTERVAL, SharedProgress};
@@ -49,6 +50,7 @@ pub(super) struct Contents<'f> {
     cluster_version: Option<String>,
     downgrade_to: Option<String>,
     encryption_keys: Vec<String>,
+    origin: DataOrigin,
 }
 
 impl<'f> Contents<'f> {
@@ -77,6 +79,7 @@ impl<'f> Contents<'f> {
             cluster_version: None,
             downgrade_to: None,
             encryption_keys: Vec::new(),
+            origin: DataOrigin::default(),
         };
         let meta = contents.prepare(image, &buckets)?;
         for bucket in &buckets {
@@ -103,6 +106,7 @@ impl<'f> Contents<'f> {
             cluster_version: contents.cluster_version,
             downgrade_to: contents.downgrade_to,
             encryption_keys: contents.encryption_keys,
+            origin: contents.origin,
             hash_kv: contents.hash_kv.filter(|_| is_valid),
         })
     }
@@ -129,6 +133,7 @@ impl<'f> Contents<'f> {
                 let hash = self.outputs.hash.then(|| HashKv::of(&keys, meta, None));
                 self.hash_kv = hash;
                 self.orphans = keys.orphans;
+                self.origin = keys.origin;
                 if keys.has_encrypted_values {
                     self.encryption_keys =
                         encryption_keys(image, bucket, keys.live, &self.progress)?;

@@ -20,6 +20,7 @@ pub use rule::Rule;
 use super::digest::{checksum, digest};
 use super::error::SnapshotError;
 use super::hash_kv::HashKv;
+use super::history::DataOrigin;
 use super::meta_bucket::MetaBucket;
 use super::progress::ProgressFn;
 use crate::datadir::bolt::{BoltError, Image, PageSet, ReadAt, Trailer};
@@ -91,6 +92,8 @@ pub struct VerifiedContents {
     pub downgrade_to: Option<String>,
     /// The keys of Kubernetes' encryption at rest that live values need, such as `aescbc:v1:key1`.
     pub encryption_keys: Vec<String>,
+    /// What its keys show about where they have come from.
+    pub origin: DataOrigin,
     /// Its HashKV; absent if it was not requested, or if an error makes it meaningless.
     pub hash_kv: Option<HashKv>,
 }

@@ -29,6 +29,25 @@ pub fn check_nodes(facts: &ClusterNodes) -> Result<(), Refusal> {
         .try_for_each(|node| check_node(facts, node))
 }
 
+/// Refuses a rebuild whose CA a surviving node does not trust. The masters are bare, so the node has
+/// been compared with the backup, and it is the better witness of the cluster's CA.
+pub fn ensure_nodes_trust_backup(facts: &ClusterNodes) -> Result<(), Refusal> {
+    let mut nodes = facts.nodes.iter();
+    let Some(node) = nodes.find(|node| node.ca == Some(CaCopy::Foreign)) else {
+        return Ok(());
+    };
+    let name = &node.member.name;
+    let what = format!(
+        "the backup has another Kubernetes CA than {name}: it is from before the CA was replaced, or \
+         one of the two is from another cluster"
+    );
+    let fix = format!(
+        "name a later backup, which etcdha snapshot list shows; if {name} is no node of this \
+         cluster, take it out of the cluster file"
+    );
+    Err(Refusal::new(RefusalId::HostOfOtherCluster, what, fix))
+}
+
 /// Returns the first refusal that applies, or else notes for the plan.
 pub fn check(
     spec: &ClusterSpec,

@@ -128,6 +128,13 @@ impl Evaluation<'_> {
                 .notes
                 .push(Finding::new(FindingId::WorkerNotReady, message));
         }
+        for name in &self.facts.workers_without_node {
+            let message =
+                format!("{name} has joined the cluster but has no Node, so it runs no pod");
+            let finding = Finding::new(FindingId::WorkerWithoutNode, message);
+            let fix = format!("on {name}: systemctl restart kubelet");
+            status.problems.push(finding.with_fix(fix));
+        }
         // A cluster may depend on one master by choice. With such an endpoint it is meant not to.
         let is_weak = status.masters.len() > 1 && !status.weaknesses.is_empty();
         if let Some(endpoint) = self.endpoint.filter(|_| is_weak) {

@@ -1,9 +1,11 @@
 //! What `etcdha status` reports about snapshot schedules: runs that failed or are overdue,
-//! followers that lag, and hosts that lack what `backup:` declares.
+//! followers that lag, hosts that lack what `backup:` declares, and a cluster that has lost the data
+//! which they have saved.
 //!
 //! The job's own record survives a reboot. systemd also knows of runs that failed before the job
 //! began. A timer that is not enabled was stopped on purpose, and is not reported.
 
+mod empty_start;
 mod followers;
 pub(super) mod survival;
 
@@ -70,6 +72,7 @@ impl Findings {
             }
         }
         found.problems.extend(undeclared(inventory));
+        found.problems.extend(empty_start::finding(inventory));
         // This machine may also be a member that was reached by ssh.
         found
             .problems
@@ -162,7 +165,7 @@ mod tests {
 
     use super::*;
 
-    fn last_run(error: Option<&str>) -> LastRun {
+    pub(super) fn last_run(error: Option<&str>) -> LastRun {
         LastRun {
             finished_at: "2026-02-03T06:00:00Z".parse().unwrap(),
             duration_seconds: 60,
@@ -172,6 +175,8 @@ mod tests {
             error: error.map(str::to_owned),
             files: None,
             is_elsewhere: None,
+            last_saved: None,
+            before_empty_start: None,
         }
     }
 

@@ -106,6 +106,8 @@ mod tests {
                 snapshot: Some("/var/backups/etcd/a.db".into()),
                 error: None,
                 is_elsewhere: key.map(|_| true),
+                last_saved: None,
+                before_empty_start: None,
                 files: key.map(|key| RecordedFiles {
                     trust: trust(key),
                     ..RecordedFiles::default()

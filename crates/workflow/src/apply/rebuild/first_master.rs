@@ -15,7 +15,7 @@ use etcdha_model::{ClusterSpec, EtcdVersion, KubernetesVersion, MemberSpec, file
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::{Action, InitFiles, InitPart, KubeadmInit, KubeadmJoin, Plan, Step, Transient};
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
-use etcdha_planner::commands::apply::preflight::check_nodes;
+use etcdha_planner::commands::apply::preflight::{check_nodes, ensure_nodes_trust_backup};
 
 use super::incomplete;
 use crate::apply::create::observe::{Bare, configuration, expected_facts, observe_nodes};
@@ -107,6 +107,7 @@ pub(super) fn observe(
         .transpose()?;
     let (config, api) = configure(spec, first, old, installed.unwrap_or_default())?;
     let facts = expected_facts(spec, first, nodes, &config, api)?;
+    ensure_nodes_trust_backup(&facts)?;
     check_nodes(&facts)?;
     // kubeadm's pods are rendered later, because the host may not have kubeadm yet.
     old.patches(spec, first, &old.pods)?;

@@ -48,7 +48,11 @@ pub(super) async fn plan(request: &RebuildRequest) -> Result<Plan, ObserveError>
 fn lost(request: &RebuildRequest) -> Vec<ClientUrl> {
     let spec = &request.apply.spec;
     let declared = cluster_file::former_members(&request.backup, spec.topology);
-    let recorded = request.record.iter().flat_map(|it| &it.cluster.members);
+    let recorded = request
+        .details
+        .record
+        .iter()
+        .flat_map(|it| &it.cluster.members);
     let peer_urls = recorded.flat_map(|member| &member.peer_urls);
     let peer_urls: Vec<_> = peer_urls.filter_map(|url| url.parse().ok()).collect();
     lost_urls(spec, &declared, &peer_urls)

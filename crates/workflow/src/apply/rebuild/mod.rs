@@ -24,11 +24,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use cluster_file::{NewHost, RebuildFile};
-use etcdha_formats::snapshot::{SnapshotRecord, is_in_future};
+use etcdha_formats::snapshot::is_in_future;
 use etcdha_host::stat;
 use etcdha_inventory::nodes::EtcdHost;
 use etcdha_model::{MemberSpec, RefusalId, Topology, counted, some_of};
-use etcdha_plan::{Events, Plan, Step};
+use etcdha_plan::{DataReplacement, Events, Plan, Step};
 use etcdha_planner::commands::apply::create::check_etcd;
 use etcdha_planner::commands::apply::endpoint::default_endpoint;
 use etcdha_planner::commands::apply::hosts;
@@ -53,6 +53,7 @@ use crate::run::phases::{Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
 use crate::snapshot::files::{OpenedFiles, service_account_warning};
 use crate::snapshot::restore::{self, ObservedSnapshot};
+use crate::snapshot::source::BackupDetails;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The `command` of a rebuild's plan, by which an interrupted one is recognized.
@@ -69,7 +70,7 @@ pub struct RebuildRequest {
     pub snapshot: PathBuf,
     /// The plain snapshot.
     pub opened: Arc<File>,
-    pub record: Option<SnapshotRecord>,
+    pub details: BackupDetails,
     pub backup: OpenedFiles,
     /// Whether to accept a snapshot without a correct digest.
     pub skip_hash_check: bool,
@@ -152,7 +153,7 @@ pub async fn plan(mut request: RebuildRequest) -> Result<PlannedRebuild, Observe
     let former = cluster_file::former_members(&request.backup, request.apply.spec.topology);
     let skipped = preflight::check_access(&request.apply.spec)?;
     let (ca_place, mut notes) = complete_request(&mut request, old_master.as_ref(), &former)?;
-    let silent = old_hosts::ensure_silent(&request.apply, &former, request.record.as_ref());
+    let silent = old_hosts::ensure_silent(&request.apply, &former, request.details.record.as_ref());
     notes.extend(silent.await?);
     let skipped = some_of(skipped.iter().map(|member| member.name.as_str()));
     if !skipped.is_empty() {
@@ -318,6 +319,7 @@ impl Rebuild {
         if let Some(bare) = &self.bare {
             plan.append_phase(outline(&self.request.apply, bare)?);
         }
+        plan.replacement = self.replacement();
         plan.differences.splice(0..0, self.differences());
         let course = Course::FromBackup {
             later: plan.steps[first_outlined..].to_vec(),
@@ -327,17 +329,30 @@ impl Rebuild {
         Ok((plan, course))
     }
 
+    /// Returns `None` if the hosts keep the data that they have.
+    fn replacement(&self) -> Option<DataReplacement> {
+        self.marker.cluster_id?;
+        let (details, summary) = (&self.request.details, &self.snapshot.summary);
+        let name = details
+            .record
+            .as_ref()
+            .and_then(|it| it.cluster.name.as_ref());
+        let cluster = name.map_or("the cluster".to_owned(), |name| format!("cluster {name}"));
+        let members = some_of(summary.members.iter().map(String::as_str));
+        let moment = details.describe_moment(summary.revision);
+        (self.marker.snapshot_sha256 == self.snapshot.sha256).then(|| DataReplacement {
+            source: format!("that of {cluster} on {members}, at {moment}."),
+            loss: Some("all that was written after that moment".to_owned()),
+        })
+    }
+
     fn differences(&self) -> Vec<String> {
-        let mut lines = vec![match self.marker.cluster_id {
-            None => "etcd has its data, which is left alone.".to_owned(),
-            Some(_) if self.marker.snapshot_sha256 != self.snapshot.sha256 => {
-                "The data that the interrupted run has restored is kept.".to_owned()
-            }
-            Some(_) => format!(
-                "The data is that of revision {}. Whatever was written later is lost.",
-                self.snapshot.summary.revision
-            ),
-        }];
+        let mut lines = Vec::new();
+        if self.marker.cluster_id.is_none() {
+            lines.push("etcd has its data, which is left alone.".to_owned());
+        } else if self.marker.snapshot_sha256 != self.snapshot.sha256 {
+            lines.push("The data that the interrupted run has restored is kept.".to_owned());
+        }
         lines.extend(kubeadm_config::announcement(&self.request));
         if self.old_master.is_some() {
             lines.push(
@@ -403,6 +418,7 @@ async fn decide(
     }
     let now = Timestamp::now();
     if let Some(record) = request
+        .details
         .record
         .as_ref()
         .filter(|it| is_in_future(it.taken_at, now))

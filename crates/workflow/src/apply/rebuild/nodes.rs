@@ -89,18 +89,39 @@ pub struct Reported {
     pub silent: Vec<String>,
 }
 
-/// Waits until every node has renewed its Lease, which then has a revision from after the rebuild.
+impl Reported {
+    /// Returns a sentence with advice for each node that has not reported.
+    pub fn problems(&self) -> impl Iterator<Item = String> {
+        self.silent.iter().map(|name| {
+            format!(
+                "the kubelet of {name} has not renewed its Lease, so Kubernetes will move its pods \
+                 in five minutes; fix: start that host, and run etcdha apply with {name} in the \
+                 cluster file"
+            )
+        })
+    }
+}
+
+/// Waits until some nodes, or else all that have a Node, have renewed their Leases. These then have
+/// revisions from after the restore.
 ///
 /// # Errors
 /// No apiserver answers.
 pub async fn wait_for_leases(
     spec: &Cluster,
+    names: Option<&[String]>,
     first_revision: i64,
     timeout: Duration,
 ) -> Result<Reported, ObserveError> {
     let (.., access) = find_source(spec, &preflight::reachable(spec), timeout).await?;
-    let listed = list_nodes(&access).await.map_err(|it| unanswered(&it))?;
-    let mut silent: Vec<_> = listed.iter().map(|node| node.name.clone()).collect();
+    let mut silent = match names {
+        Some(names) => names.to_vec(),
+        None => {
+            let listed = list_nodes(&access).await.map_err(|it| unanswered(&it))?;
+            listed.into_iter().map(|node| node.name).collect()
+        }
+    };
+    let awaited = silent.len();
     let deadline = Instant::now() + LEASE_TIMEOUT;
     loop {
         let is_last = Instant::now() >= deadline;
@@ -110,7 +131,7 @@ pub async fn wait_for_leases(
             Err(_) => {}
         }
         if silent.is_empty() || is_last {
-            let renewed = listed.len() - silent.len();
+            let renewed = awaited - silent.len();
             return Ok(Reported { renewed, silent });
         }
         sleep(INTERVAL).await;

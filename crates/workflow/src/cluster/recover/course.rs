@@ -1,10 +1,8 @@
 //! Decides how a recovery goes on, from the disks and from what an earlier run has left.
 
-use std::path::Path;
-
 use etcdha_model::{NodeName, RefusalId};
 
-use super::backups::{Backup, newest_backup};
+use super::backups::{Backup, BackupPlaces, newest_backup};
 use super::earlier::EarlierRecovery;
 use super::observe::{RecoveryObservation, Survivor};
 use super::plan::{check, ensure_not_rejected, left_out, nothing_left};
@@ -39,7 +37,7 @@ pub fn course(
     observation: &RecoveryObservation,
     earlier: Option<EarlierRecovery>,
     lost: Option<&[NodeName]>,
-    backups: &Path,
+    backups: &BackupPlaces,
 ) -> Result<Course, Refusal> {
     let earlier = earlier.zip(lost);
     if let Some((earlier, lost)) = &earlier

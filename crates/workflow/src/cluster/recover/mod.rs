@@ -25,6 +25,7 @@ mod rescue;
 #[cfg(test)]
 mod tests;
 
+pub use backups::BackupPlaces;
 pub use course::{Course, course};
 pub use disk::{CollectError, Disk, DiskCopies, collect};
 pub use earlier::{EarlierRecovery, PastEvents, unused_name};

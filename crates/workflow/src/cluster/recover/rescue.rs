@@ -1,13 +1,13 @@
 //! Saves a snapshot of the best history that etcd can start from, and says how complete it is.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::shell_word;
 use jiff::Timestamp;
 
-use super::backups::Backup;
+use super::backups::{Backup, BackupPlaces};
 use super::boot::{BootError, boot};
 use super::completeness::verdict;
 use super::course::log_positions;
@@ -34,7 +34,7 @@ pub struct Rescue<'a> {
     /// The newest backup.
     pub backup: Option<&'a Backup>,
     /// Where backups were searched for.
-    pub backups: &'a Path,
+    pub backups: &'a BackupPlaces,
     /// The etcd that the operator has named.
     pub program: Option<&'a EtcdProgram>,
     /// Where the snapshot goes.
@@ -170,7 +170,7 @@ impl Rescue<'_> {
             None => format!(
                 "No backup was found in {}. One with a revision above {revision} is better: etcdha \
                  snapshot list shows revisions.",
-                self.backups.display()
+                self.backups.describe()
             ),
         }
     }

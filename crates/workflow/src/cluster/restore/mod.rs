@@ -1,7 +1,7 @@
 //! `restore`: restores every member of a cluster from one snapshot, in one plan.
 //!
-//! `observe.rs` and `running.rs` collect facts, `preflight.rs` has the refusals, `stages.rs` defines
-//! what is built on each host, and `plan.rs` orders the steps.
+//! `observe.rs` and `running.rs` collect facts, `preflight.rs` and `loss.rs` have the refusals,
+//! `stages.rs` defines what is built on each host, and `plan.rs` orders the steps.
 //!
 //! A restore is identified by the IDs of its cluster, which derive from the snapshot, the first
 //! revision and the members. On every host they show whether the data there belongs to this
@@ -11,7 +11,9 @@
 mod access;
 mod bootstrap_guard;
 mod encryption;
+mod kubelets;
 mod late_writes;
+mod loss;
 mod notes;
 mod observe;
 mod observed;
@@ -46,6 +48,7 @@ pub use preflight::bump_after_earlier_restores;
 pub(crate) use undeclared::UndeclaredMember;
 
 use crate::Cluster;
+use crate::snapshot::source::BackupDetails;
 
 /// The default revision bump. It is what etcd recommends, exceeds what any cluster writes between
 /// two snapshots, and allows for nine billion such restores.
@@ -60,6 +63,8 @@ pub struct ClusterRestoreRequest {
     pub snapshot: PathBuf,
     /// The plain snapshot, if it differs from the named file because it was fetched or decoded.
     pub opened: Option<Arc<File>>,
+    /// What else is known of that backup.
+    pub backup: BackupDetails,
     /// Members that are lost for good: they do not belong to the new cluster.
     pub without: Vec<NodeName>,
     /// How much is added to the revision.
@@ -70,6 +75,8 @@ pub struct ClusterRestoreRequest {
     pub allow_newer: bool,
     /// Whether to replace a running cluster.
     pub replace_running: bool,
+    /// Whether to accept the data of another cluster, or data that is from other keys.
+    pub from_other_cluster: bool,
     /// The members' last writes at the time the snapshot was built from their disks. If `None`,
     /// they are read during planning.
     pub last_writes: Option<LastWrites>,

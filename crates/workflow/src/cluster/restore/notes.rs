@@ -17,10 +17,14 @@ pub(super) fn headline(request: &ClusterRestoreRequest, count: usize) -> String 
         count => format!("{count} members"),
     };
     let file = request.snapshot.file_name().unwrap_or_default();
+    // The snapshot on which a moment is built may be from before the mistake, and the moment not.
+    let source = match request.backup.moment {
+        Some(moment) => format!("revision {} of its backup", moment.revision),
+        None => file.to_string_lossy().into_owned(),
+    };
     format!(
-        "replace the data of cluster {} ({members}) with {}",
-        request.spec.name,
-        file.to_string_lossy()
+        "replace the data of cluster {} ({members}) with {source}",
+        request.spec.name
     )
 }
 
@@ -56,13 +60,10 @@ pub(super) fn notes(
     if is_verified {
         return notes;
     }
-    notes.push(format!("Snapshot: revision {}.", summary.revision));
-    if let Some(origin) = observed.origin.describe_if_foreign()
-        && !request.is_recovery()
-    {
-        notes.push(format!("Origin: {origin}."));
+    if request.is_recovery() {
+        notes.push(format!("Snapshot: revision {}.", summary.revision));
     }
-    notes.push(present_state(observed, cluster, summary.revision));
+    notes.push(present_state(observed, cluster));
     let dropped = observed.dropped_v2_keys(cluster.cluster_id);
     if !dropped.is_empty() {
         notes.push(format!(
@@ -123,37 +124,18 @@ pub(super) fn notes(
     notes
 }
 
-/// Says where the cluster is now, compared with the snapshot's `revision`.
-fn present_state(observed: &Observed, cluster: &RestoredCluster, revision: i64) -> String {
+/// Says where the cluster is now.
+fn present_state(observed: &Observed, cluster: &RestoredCluster) -> String {
     let old = observed.running.iter();
     let old = old.filter(|member| member.cluster_id != cluster.cluster_id);
-    match old.max_by_key(|member| member.revision) {
-        Some(newest) if newest.revision.0 < revision || !observed.origin.is_this_cluster => {
-            format!(
-                "Now: revision {} on {}. What was written there will be lost, unless the snapshot has it.",
-                newest.revision.0, newest.name
-            )
-        }
-        Some(newest) if newest.revision.0 == revision => format!(
-            "Now: revision {revision} on {}, the same as the snapshot's.",
-            newest.name
+    let furthest = old.max_by_key(|member| member.revision);
+    match (furthest, observed.unreadable.first()) {
+        (Some(member), _) => format!("Now: revision {} on {}.", member.revision.0, member.name),
+        (None, Some(member)) => format!(
+            "Now: {} runs, but does not tell its revision ({}).",
+            member.name, member.error
         ),
-        Some(newest) => format!(
-            "Now: revision {} on {}. {} will be lost.",
-            newest.revision.0,
-            newest.name,
-            preflight::lost(revision, newest.revision.0)
-        ),
-        None => {
-            let now = match observed.unreadable.first() {
-                Some(member) => format!(
-                    "{} runs, but does not tell its revision ({})",
-                    member.name, member.error
-                ),
-                None => "no member answers".to_owned(),
-            };
-            format!("Now: {now}. What was written after the snapshot will be lost.")
-        }
+        (None, None) => "Now: no member answers.".to_owned(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Collects the facts for a cluster restore: the snapshot, every host's files, and the running
 //! servers. Changes nothing.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_host::{Hosts, stat, systemd};
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName};
 use etcdha_plan::{MARK, SET_ASIDE, client_writes, v2_keys};
 use etcdha_planner::member_files::MANIFEST_MODE;
@@ -29,7 +31,7 @@ use super::observed::{
     InspectedSnapshot, MemberSupervisor, Observed, ObservedApiserver, ObservedData, ObservedMember,
 };
 use super::origin::SnapshotOrigin;
-use super::{ClusterRestoreRequest, bootstrap_guard, running, undeclared, urls};
+use super::{ClusterRestoreRequest, bootstrap_guard, kubelets, running, undeclared, urls};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{control_plane, find_manifest, find_manifest_in};
 use crate::hosts::encryption::{FoundEncryption, find as find_encryption};
@@ -37,6 +39,7 @@ use crate::hosts::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
 use crate::hosts::etcd_setup::unit as etcd_unit;
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
+use crate::snapshot::files::signers_of;
 use crate::snapshot::restore::RequestedOwner;
 use crate::{Cluster, snapshot};
 
@@ -119,15 +122,20 @@ pub async fn observe(
                 .reserve_space_for(&member.host, &snapshot.contents);
         }
     }
-    let origin = SnapshotOrigin::find(request, &members);
-    let undeclared = undeclared::find(request, &members, &origin, access);
-    let (undeclared, (running, unreadable)) =
-        tokio::join!(undeclared, running::find(request, &members, access));
+    let mut origin = SnapshotOrigin::find(request, &members);
+    let contents = snapshot.contents.as_ref().ok();
+    let kube_system = contents.and_then(|it| it.summary.origin.kube_system.as_ref());
+    let (undeclared, (running, unreadable)) = tokio::join!(
+        undeclared::find(request, &members, &origin, access),
+        running::find(request, &members, kube_system, access)
+    );
+    origin.compare(request, &snapshot, (&members, &apiservers), &running);
     Ok(Observed {
         kubeadm_lacks_state: bootstrap_guard::kubeadm_lacks_state(request, &apiservers, access)
             .await,
         undeclared: undeclared?,
         stored_values: encryption::stored_values(request, &snapshot, &apiservers)?,
+        kubelets: kubelets::observe(request, &snapshot, access.timeout).await,
         snapshot,
         origin,
         self_ids: snapshot::restore::self_ids(),
@@ -313,6 +321,7 @@ async fn apiserver(
         manifest: find_manifest(&node, member, spec)?,
         is_set_aside: false,
         encryption: FoundEncryption::None,
+        signers: BTreeMap::new(),
         target: None,
         ready: Err("it has no manifest".to_owned()),
     };
@@ -330,6 +339,8 @@ async fn apiserver(
         return Ok(seen);
     };
     seen.encryption = find_encryption(&node, &manifest.text)?;
+    let pod = ComponentPod::parse(Component::Apiserver, manifest.text.as_bytes()).ok();
+    seen.signers = signers_of(&node, pod.as_ref())?;
     let mut nodes = identity::reachable(spec, control_plane(spec));
     nodes.push(operator_node());
     let candidates = credential_candidates(

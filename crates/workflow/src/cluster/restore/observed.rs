@@ -1,9 +1,10 @@
 //! The facts that a cluster restore is planned from.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use etcdha_clients::etcd::Rejection;
+use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_formats::snapshot::{HashKv, ValueGroup};
 use etcdha_host::Host;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
@@ -11,6 +12,7 @@ use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revisi
 use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 
 use super::ClusterRestoreRequest;
+use super::kubelets::ObservedKubelet;
 use super::origin::SnapshotOrigin;
 use super::undeclared::UndeclaredMember;
 use crate::hosts::encryption::FoundEncryption;
@@ -31,6 +33,8 @@ pub struct Observed {
     pub members: Vec<ObservedMember>,
     /// The apiservers of nodes that are not lost.
     pub apiservers: Vec<ObservedApiserver>,
+    /// The kubelets of nodes that are not lost. It is empty for data without Kubernetes.
+    pub kubelets: Vec<ObservedKubelet>,
     /// Members that respond, including left-out ones.
     pub running: Vec<RunningMember>,
     /// Members that respond with an error, including left-out ones.
@@ -173,6 +177,8 @@ pub struct ObservedApiserver {
     pub is_set_aside: bool,
     /// Its encryption configuration.
     pub encryption: FoundEncryption,
+    /// The digests of its CAs and of its key for service accounts, by their names.
+    pub signers: BTreeMap<String, String>,
     /// How to connect to it; `None` if there is no CA to verify it with.
     pub target: Option<ApiserverTarget>,
     /// Whether it is ready, or why not.
@@ -192,6 +198,8 @@ pub struct RunningMember {
     pub release: Option<EtcdVersion>,
     /// True if it has a quorum.
     pub has_quorum: bool,
+    /// The namespace that identifies its data, if the snapshot has one too.
+    pub kube_system: Option<KubeSystem>,
 }
 
 /// A member that runs, but answers with an error.

@@ -20,13 +20,14 @@ use etcdha_plan::{
     WaitApiserver, WaitRestored, WaitStopped,
 };
 
+use super::loss::Comparison;
 use super::notes::{checked, headline, notes, old_data_dirs};
 use super::observed::{MemberSupervisor, Observed, ObservedApiserver, ObservedMember};
 use super::preflight::{self, Revisions};
 use super::stages::{
     ensure_backup_path_free, ensure_free_space, ids, restored_members, stages, validated_snapshot,
 };
-use super::{ClusterRestoreRequest, access, bootstrap_guard, encryption, late_writes};
+use super::{ClusterRestoreRequest, access, bootstrap_guard, encryption, kubelets, late_writes};
 use crate::Refusal;
 use crate::hosts::etcd_setup::pod::{EtcdPod, FoundEtcd};
 
@@ -41,6 +42,8 @@ pub struct PlannedRestore {
     pub old_data_dirs: Vec<(NodeName, PathBuf)>,
     /// The keys of the v2 API that only the replaced data has.
     pub dropped_v2_keys: Vec<String>,
+    /// The names of the Nodes that must report to the restored cluster.
+    pub nodes: Vec<String>,
     /// When the restore was verified, if it was.
     pub verified_at: Option<jiff::Timestamp>,
 }
@@ -77,6 +80,7 @@ pub fn plan(
     };
     let is_verified = is_verified(observed, cluster.cluster_id);
     let mut notes = notes(request, observed, snapshot, &cluster, is_verified);
+    let comparison = Comparison::new(request, observed, revisions.snapshot, cluster.cluster_id);
     if is_verified {
         preflight::ensure_not_restored_before(request, observed, cluster.cluster_id)?;
         // A member that was replaced since has another ID.
@@ -89,7 +93,10 @@ pub fn plan(
         let keys = &snapshot.summary.encryption_keys;
         notes.extend(encryption::check(request, observed, keys)?);
         preflight::ensure_beyond_earlier_restores(observed, revisions)?;
-        preflight::check_running_cluster(request, observed, &ids, revisions)?;
+        comparison.ensure_other_state()?;
+        preflight::check_running_cluster(request, observed, &ids, revisions, &comparison)?;
+        notes.extend(comparison.ensure_own_data()?);
+        notes.extend(kubelets::notes(&observed.kubelets));
         ensure_free_space(request, observed, snapshot, &stages)?;
         ensure_backup_path_free(observed, &stages, &ids)?;
     }
@@ -114,6 +121,7 @@ pub fn plan(
         plan: Plan {
             command: "snapshot restore --cluster".into(),
             headline: headline(request, stages.len()),
+            replacement: comparison.replacement().filter(|_| !is_verified),
             checked: checked(observed, snapshot),
             notes,
             steps,
@@ -121,6 +129,7 @@ pub fn plan(
         },
         old_data_dirs: old_data_dirs(observed),
         dropped_v2_keys: observed.dropped_v2_keys(cluster.cluster_id),
+        nodes: Vec::from_iter(observed.kubelets.iter().map(|it| it.node.clone())),
         cluster,
         verified_at,
     })
@@ -259,6 +268,7 @@ impl Builder<'_> {
         ));
         self.restart_apiservers(&mut steps, true)?;
         steps.extend(bootstrap_guard::kubeadm_step(self.request, self.observed));
+        steps.extend(kubelets::steps(self.request, &self.observed.kubelets));
         Ok(steps)
     }
 
@@ -310,6 +320,11 @@ impl Builder<'_> {
         steps.extend(
             bootstrap_guard::kubeadm_step(self.request, self.observed).filter(|_| updates_kubeadm),
         );
+        let kubelets = self.observed.kubelets.iter();
+        steps.extend(kubelets::steps(
+            self.request,
+            kubelets.filter(|it| !it.has_node_now),
+        ));
         Ok(steps)
     }
 

@@ -8,6 +8,7 @@ use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, RefusalId, bytes};
 use etcdha_planner::examine::v2_keys::describe as describe_v2_keys;
 
+use super::loss::{Comparison, INITIAL_REVISION};
 use super::observed::{
     MemberSupervisor, Observed, ObservedApiserver, ObservedMember, RunningMember,
 };
@@ -284,6 +285,7 @@ pub(super) fn check_running_cluster(
     observed: &Observed,
     ids: &[RestoredIds],
     revisions: Revisions,
+    comparison: &Comparison<'_>,
 ) -> Result<(), Refusal> {
     let Revisions { snapshot, first } = revisions;
     let new = ids.first().map(|ids| ids.cluster);
@@ -311,9 +313,7 @@ pub(super) fn check_running_cluster(
         let fix = format!("--bump-revision {bump} --mark-compacted");
         return Err(Refusal::new(RefusalId::BumpTooSmall, what, fix));
     }
-    let serving = others().filter(|member| member.has_quorum);
-    let served = serving.map(|member| member.revision.0).max();
-    let loss = served.and_then(|served| lost_writes(request, observed, snapshot, served));
+    let loss = comparison.loss_while_serving();
     // Writes through the v2 API do not raise the revision.
     let v2_keys = new.map_or_else(Vec::new, |new| observed.dropped_v2_keys(new));
     let serves_v2_keys = !v2_keys.is_empty() && others().any(|member| member.has_quorum);
@@ -321,7 +321,8 @@ pub(super) fn check_running_cluster(
         return Ok(());
     }
     let mut losses = Vec::from_iter(loss);
-    let mut fix = "keep what it has first: etcdha snapshot save".to_owned();
+    // A snapshot that is saved beside the others would become the newest one.
+    let mut fix = "keep what it has first: etcdha snapshot save before-restore/".to_owned();
     if serves_v2_keys {
         losses.push(format!("its {}", describe_v2_keys(&v2_keys)));
         fix += ", and a v2 client for the keys of that API, which no snapshot contains";
@@ -333,40 +334,17 @@ pub(super) fn check_running_cluster(
         if names.len() == 1 { "s" } else { "" },
         losses.join(" and ")
     );
-    if let Some(origin) = observed.origin.describe_if_foreign() {
-        what += &format!("\n{origin}");
+    if !request.is_recovery() {
+        let source = comparison.describe_source();
+        what += &format!("\nthe data would be {}", source.trim_end_matches('.'));
     }
-    fix += "; to replace it anyway: --replace-running";
+    fix += "; then, to replace it, repeat this command with --replace-running";
+    if request.backup.is_newest {
+        fix += ". The newest backup may have the mistake too: to choose an earlier moment, add \
+                --before-delete PREFIX or --at TIME";
+    }
     Err(Refusal::new(RefusalId::ClusterLives, what, fix))
 }
-
-/// Describes the writes that a cluster which serves at revision `served` has and the snapshot lacks.
-///
-/// A lower revision than the snapshot's does not mean that the snapshot has those writes. It means
-/// that the two have different histories.
-fn lost_writes(
-    request: &ClusterRestoreRequest,
-    observed: &Observed,
-    snapshot: i64,
-    served: i64,
-) -> Option<String> {
-    if served <= INITIAL_REVISION {
-        return None;
-    }
-    let is_own = observed.origin.is_this_cluster || request.is_recovery();
-    if is_own && served > snapshot {
-        return Some(lost(snapshot, served));
-    }
-    // A member that has lost its data starts empty, and an apiserver fills it within seconds.
-    let was_refilled = !observed.apiservers.is_empty() || request.is_recovery();
-    if is_own && (served == snapshot || was_refilled) {
-        return None;
-    }
-    Some("all that was written to it".to_owned())
-}
-
-/// Revision of an etcd that nobody has written to.
-const INITIAL_REVISION: i64 = 1;
 
 /// Refuses two clusters that both accept writes: one may be somebody else's, and its data would be
 /// lost too. A member that lost its data and bootstrapped an empty cluster has nothing to lose.
@@ -454,14 +432,6 @@ pub(super) struct Revisions {
     pub(super) snapshot: i64,
     /// What the restored cluster begins with.
     pub(super) first: i64,
-}
-
-/// Describes how many revisions came after the snapshot.
-pub(super) fn lost(snapshot: i64, newest: i64) -> String {
-    match newest - snapshot {
-        1 => "1 revision after the snapshot".to_owned(),
-        count => format!("{} revisions after the snapshot", count.max(0)),
-    }
 }
 
 /// Describes a host's free space for the new data beside the old.

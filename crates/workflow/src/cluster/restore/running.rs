@@ -3,6 +3,7 @@
 //! Invariant: a member that answers with an error runs. Only silence counts as a member that is down.
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection, Rejection};
+use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_model::{ClientUrl, Host, NodeName};
 use futures_util::future::join_all;
@@ -10,20 +11,22 @@ use futures_util::future::join_all;
 use super::ClusterRestoreRequest;
 use super::observe::client_url;
 use super::observed::{ObservedMember, RunningMember, UnreadableMember};
+use crate::collect::read_kube_system;
 
 /// How often a member that names a leader is asked for a linearizable read.
 const READ_ATTEMPTS: usize = 2;
 
 /// Queries every member of the cluster file, including those declared lost. Returns the members
-/// that tell their state, and those that answer with an error.
+/// that tell their state, and those that answer with an error. `kube_system` is the snapshot's.
 pub(super) async fn find(
     request: &ClusterRestoreRequest,
     members: &[ObservedMember],
+    kube_system: Option<&KubeSystem>,
     access: &ClusterAccess,
 ) -> (Vec<RunningMember>, Vec<UnreadableMember>) {
     let queries = request.spec.etcd_members().map(async |member| {
         let url = client_url(&request.spec, members, member);
-        let answer = Box::pin(query(&member.name, &url, access)).await;
+        let answer = Box::pin(query(&member.name, &url, kube_system, access)).await;
         (member.name.clone(), answer)
     });
     let mut running = Vec::new();
@@ -48,6 +51,7 @@ pub(super) async fn find(
 async fn query(
     name: &NodeName,
     url: &ClientUrl,
+    saved: Option<&KubeSystem>,
     access: &ClusterAccess,
 ) -> Result<Option<RunningMember>, ClusterError> {
     if let Host::Ip(ip) = url.0.host
@@ -57,12 +61,22 @@ async fn query(
     }
     let connection = Connection::open(url, access).await?;
     let status = connection.status().await?;
+    let has_quorum = !status.is_learner && has_quorum(&connection).await?;
+    let kube_system = match saved.filter(|_| has_quorum) {
+        // Without it, the revisions and the members are compared.
+        Some(saved) => read_kube_system(&connection, &saved.key)
+            .await
+            .ok()
+            .flatten(),
+        None => None,
+    };
     Ok(Some(RunningMember {
         name: name.clone(),
         cluster_id: status.cluster_id,
         revision: status.revision,
         release: status.version.parse().ok(),
-        has_quorum: !status.is_learner && has_quorum(&connection).await?,
+        has_quorum,
+        kube_system,
     }))
 }
 

@@ -3,9 +3,12 @@
 mod access;
 mod bootstrap_guard;
 mod encrypted;
+mod histories;
 mod hosts;
+mod later_nodes;
 
 use etcdha_formats::snapshot::HashKv;
+use etcdha_formats::snapshot::history::Relation;
 use etcdha_formats::snapshot::restore::SnapshotSummary;
 use etcdha_host::Host;
 use etcdha_inventory::apiserver_manifest::{ApiserverManifest, FoundManifest, read_manifest};
@@ -44,11 +47,13 @@ fn request() -> ClusterRestoreRequest {
         opened: None,
         spec: ClusterSpec::parse(FILE).unwrap().spec.into(),
         snapshot: "/backup/etcd.db".into(),
+        backup: Default::default(),
         without: Vec::new(),
         bump: DEFAULT_BUMP,
         skip_hash_check: false,
         allow_newer: false,
         replace_running: false,
+        from_other_cluster: false,
         last_writes: None,
         wait_seconds: 300,
         kubeconfig: None,
@@ -127,6 +132,7 @@ fn apiserver(spec: &MemberSpec) -> ObservedApiserver {
         })),
         is_set_aside: false,
         encryption: crate::hosts::encryption::FoundEncryption::None,
+        signers: [].into(),
         target: Some(target),
         ready: Err("refused".into()),
     }
@@ -161,12 +167,16 @@ fn observed(request: &ClusterRestoreRequest) -> Observed {
         },
         origin: SnapshotOrigin {
             members: Vec::new(),
-            is_this_cluster: true,
+            has_same_address: true,
+            relation: Relation::SameHistory,
+            age_of_present_data: None,
+            masters_with_other_ca: Vec::new(),
         },
         stored_values: [].into(),
         self_ids: ROOT,
         members: members.iter().map(|spec| member(spec)).collect(),
         apiservers: members.iter().map(|spec| apiserver(spec)).collect(),
+        kubelets: Vec::new(),
         running: Vec::new(),
         unreadable: Vec::new(),
         user: None,
@@ -183,6 +193,7 @@ fn running(name: &str, cluster_id: ClusterId, revision: i64, has_quorum: bool) -
         revision: Revision(revision),
         release: None,
         has_quorum,
+        kube_system: None,
     }
 }
 
@@ -410,11 +421,9 @@ fn a_running_cluster_is_replaced_only_on_request() {
             .contains("900 revisions after the snapshot would be lost")
     );
     request.replace_running = true;
-    let notes = plan(&request, &observed).unwrap().plan.notes.join("\n");
-    assert!(
-        notes.contains("900 revisions after the snapshot will be lost"),
-        "{notes}"
-    );
+    let replacement = plan(&request, &observed).unwrap().plan.replacement;
+    let loss = replacement.unwrap().loss.unwrap();
+    assert_eq!(loss, "900 revisions after the snapshot");
 
     // Without a quorum nobody can use it.
     request.replace_running = false;
@@ -422,35 +431,8 @@ fn a_running_cluster_is_replaced_only_on_request() {
     plan(&request, &observed).unwrap();
     // A member that lost its data bootstraps an empty cluster by itself.
     observed.running[0] = running("m1", OLD, 3, true);
+    observed.origin.relation = Relation::BeforeEmptyStart;
     plan(&request, &observed).unwrap();
-}
-
-#[test]
-fn a_lower_revision_does_not_show_that_a_cluster_has_nothing_to_lose() {
-    let request = request();
-    // Each row says whether the snapshot is this cluster's, whether there are apiservers, which
-    // revision the cluster serves, and whether it may be replaced without a flag.
-    for (is_this_cluster, has_apiservers, revision, is_accepted) in [
-        (false, true, 1, true),
-        (false, true, 2, false),
-        (false, false, 2, false),
-        (false, true, REVISION, false),
-        (true, false, 1, true),
-        (true, false, 2, false),
-        (true, false, REVISION, true),
-        (true, true, 311, true),
-    ] {
-        let mut observed = observed(&request);
-        observed.origin.is_this_cluster = is_this_cluster;
-        observed.apiservers.retain(|_| has_apiservers);
-        observed.running.push(running("m2", OLD, revision, true));
-        let refusal = plan(&request, &observed).err();
-        assert_eq!(
-            refusal.map(|refusal| refusal.id.as_str()),
-            (!is_accepted).then_some("cluster-lives"),
-            "{is_this_cluster} {has_apiservers} {revision}"
-        );
-    }
 }
 
 #[test]

@@ -53,7 +53,7 @@ pub(super) async fn find(
         lists.extend(host_member_list(member)?);
     }
     // Restoring a copy elsewhere does not affect the original cluster.
-    if origin.is_this_cluster {
+    if origin.has_same_address {
         lists.push(MemberList {
             known_by: "the snapshot".to_owned(),
             members: origin.members.clone(),

@@ -26,7 +26,7 @@ use etcdha_inventory::control_plane::{
 use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, MANIFEST_DIR, Part};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
-use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec};
+use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_pki::inspect::{CertificateFacts, covers};
 use futures_util::future::{join_all, try_join_all};
 use jiff::Timestamp;
@@ -37,7 +37,7 @@ use crate::apiserver::api::Api;
 use crate::frontend::files::{HEALTH, config_path, installed_addresses};
 use crate::frontend::proxy::stopped_units;
 use crate::hosts::files::kubeconfig_server;
-use crate::hosts::identity;
+use crate::hosts::{identity, kubelet};
 
 const KUBECONFIGS: [&str; 4] = [
     KUBELET_CONF,
@@ -104,6 +104,9 @@ async fn observe(
         return None;
     }
     add_objects(spec, &objects, &mut facts);
+    if objects.access.is_some() {
+        facts.workers_without_node = workers_without_node(spec, &objects.nodes);
+    }
     facts.masters = masters
         .iter()
         .map(|(member, row)| master(spec, member, row, apiservers))
@@ -218,6 +221,20 @@ fn add_objects(spec: &ClusterSpec, objects: &Objects, facts: &mut ControlPlaneFa
             Some(_) => {}
         }
     }
+}
+
+/// A worker that has not joined yet is left out, because the cluster file may be ahead of the cluster.
+fn workers_without_node(spec: &Cluster, nodes: &[ListedNode]) -> Vec<NodeName> {
+    let is_unlisted = |worker: &&MemberSpec| !nodes.iter().any(|node| is_node_of(worker, node));
+    let if_registration_is_lost = |worker: &MemberSpec| {
+        identity::ensure(spec, [worker]).ok()?;
+        let host = spec.node(worker);
+        let has_joined = stat::exists(host.path(etcdha_plan::KUBELET_CONF)).ok()?;
+        let name = kubelet::certified_name(&host)?;
+        (has_joined && nodes.iter().all(|node| node.name != name)).then(|| worker.name.clone())
+    };
+    let found = parallel_map(spec.workers().filter(is_unlisted), if_registration_is_lost);
+    found.into_iter().flatten().collect()
 }
 
 /// The server in a ConfigMap's entry. kubeadm's own may have none.

@@ -4,11 +4,13 @@
 //! can't prove that, it begins another timeline.
 
 mod base;
+mod deletions;
 mod file_limit;
 mod follower;
 mod followers;
 mod hashes;
 mod moment;
+mod reader;
 mod settings;
 mod state;
 #[cfg(test)]
@@ -18,8 +20,10 @@ mod watch;
 
 use std::error::Error;
 
+pub use deletions::find_deletions;
 pub use followers::{FollowEvents, FollowJob, FollowOptions, Followers};
 pub use moment::{Built, MomentError, build};
+pub use reader::SegmentFault;
 
 /// Returns an error with its causes, in one line.
 fn described(error: impl Error) -> String {

@@ -8,32 +8,22 @@ use std::io::{self, BufWriter};
 use std::path::Path;
 use std::sync::Arc;
 
-use etcdha_clients::s3::S3Client;
 use etcdha_formats::datadir::bolt::{Image, WriteError};
-use etcdha_formats::snapshot::packing::{Identities, UnpackError, unpack};
 use etcdha_formats::snapshot::segments::{
-    Appended, BuildError, Choice, History, ListedSegment, MAX_SEGMENT_BYTES, Moment, Segment,
-    TimelineName, Window,
+    Appended, BuildError, Choice, History, Moment, Segment, Window,
 };
 use etcdha_formats::snapshot::{SnapshotError, current_revision};
-use etcdha_host::files::{self, FileError};
-use etcdha_host::{interrupt, scratch};
+use etcdha_host::files::FileError;
+use etcdha_host::scratch;
 use etcdha_model::SnapshotLocation;
-use futures_util::future::join_all;
 
 use super::described;
+use super::reader::{Consumer, Reader, SegmentFault, Unusable};
 use crate::snapshot::source::{
-    ChosenMoment, Source, SourceError, SourceRequest, ensure_space, identities, scratch_dir,
+    ChosenMoment, Source, SourceError, SourceRequest, ensure_space, scratch_dir,
 };
 
-/// How many segments are fetched at a time, and how many bytes they may have together.
-const BATCH: usize = 32;
-const BATCH_BYTES: u64 = 16 << 20;
-
 const BUFFER_BYTES: usize = 1 << 20;
-
-type Listed<'a> = (&'a TimelineName, &'a ListedSegment);
-type Rows<'f> = History<BufWriter<&'f File>>;
 
 /// A snapshot of a chosen moment.
 #[derive(Debug)]
@@ -66,8 +56,7 @@ pub enum MomentError {
         why: String,
         /// The last revision that can be restored.
         good: i64,
-        /// True if a key is missing, and nothing is known to be damaged.
-        is_locked: bool,
+        fault: SegmentFault,
     },
 }
 
@@ -133,10 +122,15 @@ async fn apply_segments(
     ensure_space(&base.location, &directory, image.image_bytes())?;
     let all_rows = scratch::unnamed(&directory)?;
     let sink = BufWriter::with_capacity(BUFFER_BYTES, &all_rows);
-    let mut history = History::begin(&image, choice.stop, sink).map_err(failed)?;
-    let reader = Reader::new(request, &directory)?;
-    built.skipped = reader.append_all(&mut history, choice, progress).await?;
-    let (_, appended) = history.finish().map_err(failed)?;
+    let mut rows = Rows {
+        history: History::begin(&image, choice.stop, sink).map_err(failed)?,
+        location: &request.location,
+        scratch: &directory,
+    };
+    built.skipped = Reader::new(request)?
+        .read(&mut rows, choice, progress)
+        .await?;
+    let (_, appended) = rows.history.finish().map_err(failed)?;
     built.next = appended.next;
     let Some(window) = appended.window else {
         return Ok(());
@@ -179,7 +173,7 @@ fn build_error(error: BuildError, base: &SnapshotLocation, directory: &Path) -> 
         BuildError::HashDiffers { good, .. } => MomentError::Segments {
             why: error.to_string(),
             good,
-            is_locked: false,
+            fault: SegmentFault::Damaged,
         },
         error => MomentError::Base {
             location: base.clone(),
@@ -188,183 +182,30 @@ fn build_error(error: BuildError, base: &SnapshotLocation, directory: &Path) -> 
     }
 }
 
-/// Why one segment can't be used.
-struct Unusable {
-    why: String,
-    is_locked: bool,
-}
-
-impl From<String> for Unusable {
-    fn from(why: String) -> Self {
-        let is_locked = false;
-        Self { why, is_locked }
-    }
-}
-
-/// Reads the segments of a location.
-struct Reader<'a> {
+/// The database of all rows, in a scratch directory.
+struct Rows<'a> {
+    history: History<BufWriter<&'a File>>,
     location: &'a SnapshotLocation,
-    client: Option<S3Client>,
-    identities: Option<Identities>,
     scratch: &'a Path,
 }
 
-impl<'a> Reader<'a> {
-    fn new(request: &'a SourceRequest, scratch: &'a Path) -> Result<Self, SourceError> {
-        let client = match (&request.location, &request.store) {
-            (SnapshotLocation::Path(_), _) => None,
-            (SnapshotLocation::Object(it), Some(store)) => Some(S3Client::new(store, &it.bucket)?),
-            (SnapshotLocation::Object(it), None) => return Err(SourceError::NoStore(it.clone())),
-        };
-        Ok(Self {
-            location: &request.location,
-            client,
-            identities: request.identity.as_deref().map(identities).transpose()?,
-            scratch,
-        })
+impl Consumer for Rows<'_> {
+    fn revision(&self) -> i64 {
+        self.history.position().revision
     }
 
-    fn location_of(&self, (timeline, segment): Listed<'_>) -> SnapshotLocation {
-        self.location.join(&segment.name.path(timeline))
-    }
-
-    /// Returns what was wrong with the segments that others have replaced.
-    async fn append_all(
-        &self,
-        history: &mut Rows<'_>,
-        choice: Choice<'_, '_>,
-        progress: &dyn Fn(i64),
-    ) -> Result<Vec<String>, MomentError> {
-        let mut unusable: Vec<(Listed<'_>, Unusable)> = Vec::new();
-        loop {
-            let chain = choice
-                .period
-                .chain(history.position().revision, |timeline, it| {
-                    let mut known = unusable.iter();
-                    !known.any(|(other, _)| other.1 == it && other.0 == timeline)
-                });
-            match self.append_chain(history, &chain, progress).await? {
-                Some(found) => unusable.push(found),
-                None => break,
-            }
-        }
-        let good = history.position().revision;
-        let message = |(listed, it): &(Listed<'_>, Unusable)| {
-            format!("{} can't be used: {}", self.location_of(*listed), it.why)
-        };
-        let blocking = unusable.iter().find(|(it, _)| it.1.name.last > good);
-        match blocking.filter(|_| !history.is_complete()) {
-            Some(found) => Err(MomentError::Segments {
-                why: message(found),
-                good,
-                is_locked: found.1.is_locked,
-            }),
-            None if good < choice.stop.revision => Err(MomentError::Segments {
-                why: format!("no segment continues revision {good}"),
-                good,
-                is_locked: false,
-            }),
-            None => Ok(unusable.iter().map(message).collect()),
-        }
-    }
-
-    /// Appends segments until the history is complete. Returns the first that can't be used.
-    async fn append_chain<'l>(
-        &self,
-        history: &mut Rows<'_>,
-        mut chain: &[Listed<'l>],
-        progress: &dyn Fn(i64),
-    ) -> Result<Option<(Listed<'l>, Unusable)>, MomentError> {
-        while !chain.is_empty() && !history.is_complete() {
-            let mut bytes = 0_u64;
-            let fitting = chain.iter().take(BATCH).take_while(|(_, segment)| {
-                bytes = bytes.saturating_add(segment.size);
-                bytes <= BATCH_BYTES
-            });
-            let (batch, rest) = chain.split_at(fitting.count().max(1));
-            chain = rest;
-            let fetched = join_all(batch.iter().map(|listed| self.fetch(*listed))).await;
-            for (listed, packed) in batch.iter().zip(fetched) {
-                if history.is_complete() {
-                    break;
-                }
-                if interrupt::is_requested() {
-                    return Err(SourceError::Interrupted.into());
-                }
-                let appended = match packed?.and_then(|packed| self.unpack(&packed)) {
-                    Ok(plain) => self.append(history, listed.1, &plain)?,
-                    Err(unusable) => Err(unusable),
-                };
-                if let Err(unusable) = appended {
-                    return Ok(Some((*listed, unusable)));
-                }
-                progress(history.position().revision);
-            }
-        }
-        Ok(None)
-    }
-
-    /// The outer error ends the build, and the inner one is about this segment alone.
-    async fn fetch(&self, listed: Listed<'_>) -> Result<Result<Vec<u8>, Unusable>, SourceError> {
-        let size = listed.1.size;
-        if size > MAX_SEGMENT_BYTES as u64 {
-            return Ok(Err(
-                format!("it has {size} bytes, more than any segment").into()
-            ));
-        }
-        match (self.location_of(listed), &self.client) {
-            (SnapshotLocation::Path(path), _) => {
-                Ok(files::read(&path).map_err(|error| error.source.to_string().into()))
-            }
-            (SnapshotLocation::Object(object), Some(client)) => {
-                let mut packed = Vec::new();
-                let fetched = client.fetch(&object.key, size, &mut packed, |_| {}).await;
-                match fetched {
-                    Ok(_) => Ok(Ok(packed)),
-                    Err(error) if error.status() == Some(404) => {
-                        Ok(Err("it is gone".to_owned().into()))
-                    }
-                    Err(error) => Err(error.into()),
-                }
-            }
-            (SnapshotLocation::Object(object), None) => Err(SourceError::NoStore(object)),
-        }
-    }
-
-    fn unpack(&self, packed: &[u8]) -> Result<Vec<u8>, Unusable> {
-        let (mut plain, limit) = (Vec::new(), MAX_SEGMENT_BYTES as u64);
-        let unpacked = unpack(packed, self.identities.as_ref(), limit, &mut plain, |_| {
-            true
-        });
-        unpacked.map_err(|error| Unusable {
-            is_locked: matches!(
-                error,
-                UnpackError::NoIdentity | UnpackError::NoMatchingIdentity(_)
-            ),
-            why: error.to_string(),
-        })?;
-        Ok(plain)
+    fn is_complete(&self) -> bool {
+        self.history.is_complete()
     }
 
     fn append(
-        &self,
-        history: &mut Rows<'_>,
-        listed: &ListedSegment,
-        plain: &[u8],
+        &mut self,
+        segment: &Segment<'_>,
+        size: usize,
     ) -> Result<Result<(), Unusable>, MomentError> {
-        let name = listed.name;
-        let segment = match Segment::parse(plain) {
-            Ok(found) if (found.after.revision, found.last()) == (name.after, name.last) => found,
-            Ok(_) => {
-                return Ok(Err("it has other revisions than its name"
-                    .to_owned()
-                    .into()));
-            }
-            Err(error) => return Ok(Err(error.to_string().into())),
-        };
         // A page may be only half full.
-        ensure_space(self.location, self.scratch, 2 * plain.len() as u64)?;
-        match history.append(&segment) {
+        ensure_space(self.location, self.scratch, 2 * size as u64)?;
+        match self.history.append(segment) {
             Ok(()) => Ok(Ok(())),
             Err(error @ (BuildError::Gap(_) | BuildError::Diverged(_))) => {
                 Ok(Err(error.to_string().into()))

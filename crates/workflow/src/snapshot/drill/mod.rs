@@ -20,8 +20,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use choose::{ChooseError, choose};
-use etcdha_model::SnapshotLocation;
+pub use choose::choose;
 pub(crate) use metrics::last_drill;
 pub use metrics::{DrillOutcome, write_metrics};
 pub use observe::observe;
@@ -38,8 +37,6 @@ const NAME: &str = "etcdha-drill";
 /// The parameters of `snapshot drill`.
 #[derive(Clone, Debug)]
 pub struct DrillRequest {
-    /// A snapshot, or a directory or prefix whose newest snapshot is used.
-    pub source: SnapshotLocation,
     /// The etcd binary to boot; if `None`, it is looked up in `search`.
     pub etcd: Option<PathBuf>,
     /// The directories to search for it, as in `PATH`.

@@ -317,7 +317,6 @@ mod tests {
         let mut observed = observed(&version, cluster_version);
         change(&mut observed);
         let request = DrillRequest {
-            source: PathBuf::from("/b").into(),
             etcd: None,
             search: None,
             spot_keys: Vec::new(),

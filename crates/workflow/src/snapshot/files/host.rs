@@ -1,6 +1,6 @@
 //! Lists what a backup needs of one host. Nothing is encrypted here.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::saved_files::{
@@ -14,7 +14,7 @@ use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
-use etcdha_pki::inspect::first_certificate;
+use etcdha_pki::inspect::{self, CertificateFacts, first_certificate};
 use etcdha_pki::{RevocationList, key_beside};
 use etcdha_plan::is_lost;
 
@@ -190,8 +190,43 @@ impl<'a> Listing<'a> {
 
 /// Identifies a CA by its public key, so that it stays the same when its certificate is renewed.
 pub(crate) fn signer_in(certificate: Option<&[u8]>) -> Option<String> {
-    let facts = first_certificate(certificate?).ok()?;
-    Some(hex(&Sha256::digest(&facts.public_key.key)))
+    Some(signer_of(&first_certificate(certificate?).ok()?))
+}
+
+/// Like [`signer_in`], for every certificate of a bundle.
+pub(crate) fn signers_in(bundle: &[u8]) -> Vec<String> {
+    inspect::read(bundle)
+        .certificates()
+        .map(signer_of)
+        .collect()
+}
+
+fn signer_of(certificate: &CertificateFacts) -> String {
+    hex(&Sha256::digest(&certificate.public_key.key))
+}
+
+/// Identifies the keys that a master shares with all others, as far as it has them.
+pub(crate) fn signers_of(
+    node: &Node,
+    apiserver: Option<&ComponentPod>,
+) -> Result<BTreeMap<String, String>, FileError> {
+    let pki = certificates_dir(apiserver);
+    let mut signers = BTreeMap::new();
+    for (name, public, _) in SIGNERS {
+        let public = pki.join(public);
+        let signer = match signer_in(node.read(&public)?.as_deref()) {
+            Some(signer) => Some(signer),
+            None if is_lost(node, &public)? => None,
+            None => program::digest(node.path(&public))?,
+        };
+        signers.extend(signer.map(|signer| (name.to_owned(), signer)));
+    }
+    Ok(signers)
+}
+
+fn certificates_dir(apiserver: Option<&ComponentPod>) -> PathBuf {
+    let named = apiserver.and_then(ComponentPod::certificates_dir);
+    named.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into())
 }
 
 /// Reads the etcd member of a host, which is kubeadm's pod or else the service with this unit.
@@ -233,8 +268,7 @@ pub(crate) fn of_master(
     stacked: Option<&EtcdSetup>,
 ) -> Result<SavedHost, FileError> {
     let mut listing = Listing::new(node);
-    let pki = apiserver.and_then(ComponentPod::certificates_dir);
-    let pki = pki.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into());
+    let pki = certificates_dir(apiserver);
     let kubelet_name = kubelet::observe(node)?.node_name;
     listing.host.name = kubelet_name.unwrap_or_else(|| node.name.to_string());
     let advertised = apiserver.and_then(|pod| pod.flag("advertise-address"));
@@ -242,18 +276,11 @@ pub(crate) fn of_master(
     let release = apiserver.and_then(|pod| pod.images().next());
     let release = release.and_then(KubernetesVersion::from_image);
     listing.host.kubernetes_version = release.map(|it| it.to_string());
-    for (name, public, private) in SIGNERS {
-        let public = pki.join(public);
-        listing.require(&public, FilePurpose::Shared)?;
+    for (_, public, private) in SIGNERS {
+        listing.require(&pki.join(public), FilePurpose::Shared)?;
         listing.require(&pki.join(private), FilePurpose::Shared)?;
-        let signer = match signer_in(node.read(&public)?.as_deref()) {
-            Some(signer) => Some(signer),
-            None if is_lost(node, &public)? => None,
-            None => program::digest(node.path(&public))?,
-        };
-        let signer = signer.map(|signer| (name.to_owned(), signer));
-        listing.host.signers.extend(signer);
     }
+    listing.host.signers = signers_of(node, apiserver)?;
     if let Some(setup) = stacked {
         listing.add_member(setup)?;
     }

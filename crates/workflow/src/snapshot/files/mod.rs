@@ -19,9 +19,11 @@ pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
 pub(super) use host::etcd_setup;
 pub use host::{ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG};
-pub(crate) use host::{KUBERNETES_SIGNER, is_signers_file, of_master, signer_in};
+pub(crate) use host::{
+    KUBERNETES_SIGNER, is_signers_file, of_master, signer_in, signers_in, signers_of,
+};
 pub use open::{OpenedFile, OpenedFiles, open};
 pub use pairs::check_pairs;
 pub(crate) use pairs::{service_account_warning, unusable_keys};
 pub(super) use place::has_local_address;
-pub use place::is_elsewhere;
+pub use place::{is_elsewhere, outlives_host};

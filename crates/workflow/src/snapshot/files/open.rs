@@ -189,8 +189,9 @@ async fn fetch(
     };
     match location {
         SnapshotLocation::Path(path) => {
-            ensure_fits(stat::at(path)?.map_or(0, |found| found.size))?;
-            Ok(files::read_optional(path)?)
+            let path = request.file(path);
+            ensure_fits(stat::at(&path)?.map_or(0, |found| found.size))?;
+            Ok(files::read_optional(&path)?)
         }
         SnapshotLocation::Object(object) => {
             let store = request.store.as_ref();

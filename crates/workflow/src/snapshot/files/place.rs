@@ -34,9 +34,14 @@ pub fn is_elsewhere(
     if !is_cluster_host() {
         return Some(true);
     }
-    let mounts = files::read(Path::new("/proc/self/mounts")).ok()?;
+    outlives_host(&etcdha_host::Host::Local, &path.canonicalize().ok()?)
+}
+
+/// Returns whether a path of a host is on a file system that outlives it, if that can be told.
+pub fn outlives_host(host: &etcdha_host::Host, path: &Path) -> Option<bool> {
+    let mounts = files::read(host.path("/proc/self/mounts")).ok()?;
     let mounts = file_text(&mounts);
-    match file_system_of(&path.canonicalize().ok()?, &mounts)? {
+    match file_system_of(&host.follow(path).ok()?, &mounts)? {
         kind if NETWORK.contains(&kind) => Some(true),
         kind if kind.starts_with("fuse") => None,
         _ => Some(false),

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::{S3Access, S3Error};
 use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::history::DataOrigin;
 use etcdha_formats::snapshot::saved_files::RecordedFiles;
 use etcdha_formats::snapshot::verify::{KnownImage, Severity, Verification, VerifyOptions, verify};
 use etcdha_formats::snapshot::{
@@ -133,6 +134,7 @@ struct VerifiedSnapshot {
     comparison: Comparison,
     /// The encryption keys that its values name.
     encryption_keys: Vec<String>,
+    origin: DataOrigin,
 }
 
 enum AttemptError {
@@ -175,6 +177,7 @@ async fn attempt(
         return Err(AttemptError::Member(damage_message(&verification)));
     };
     let encryption_keys = contents.map(|it| it.encryption_keys.clone());
+    let origin = contents.map(|it| it.origin.clone());
     events.comparing();
     let is_compacted = hash.compact_revision == hash.revision;
     let responses = if revision == Some(hash.revision) && !is_compacted {
@@ -196,6 +199,7 @@ async fn attempt(
         hash,
         comparison,
         encryption_keys: encryption_keys.unwrap_or_default(),
+        origin: origin.unwrap_or_default(),
     })
 }
 
@@ -397,6 +401,10 @@ fn record(
             name: plan.cluster_name.clone(),
             id: plan.view.cluster_id.to_string(),
             members: members.collect(),
+        },
+        origin: DataOrigin {
+            kubernetes_cas: None,
+            ..snapshot.origin.clone()
         },
         member: candidate.name.clone(),
         etcd_version: status

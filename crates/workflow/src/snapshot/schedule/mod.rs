@@ -1,6 +1,7 @@
 //! Scheduled snapshots: installs and removes the job's files, and reports on its runs.
 
 mod declared;
+mod empty_start;
 mod host_files;
 mod install;
 mod job;
@@ -12,6 +13,7 @@ mod telemetry;
 mod tests;
 
 pub use declared::plan_leftovers;
+pub use empty_start::last_before_empty_start;
 #[cfg(test)]
 use host_files::HostFiles;
 pub use host_files::ScheduleError;
@@ -29,4 +31,4 @@ pub(crate) use remove::removal_from_leaving;
 pub use remove::{InstalledSchedule, find_installed, plan_removal};
 pub(crate) use remove::{pause, resumption};
 pub use request::{ENVIRONMENT_FILE, METRICS_LISTEN, ScheduleRequest};
-pub use telemetry::{Telemetry, last_saved, record_run};
+pub use telemetry::{Telemetry, last_run, last_saved, record_run};

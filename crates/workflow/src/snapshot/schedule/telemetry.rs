@@ -93,10 +93,15 @@ pub fn record_run(path: &Path, run: &LastRun) -> Result<(), FileError> {
     files::write_atomic(path, run.to_json().as_bytes(), 0o644)
 }
 
+/// Reads the record of a job's last run, if there is a valid one.
+pub fn last_run(path: &Path) -> Option<LastRun> {
+    LastRun::parse(&files::read(path).ok()?).ok()
+}
+
 /// Returns when a job's last run ended, if that run saved a snapshot. A time in the future does
 /// not count, because the job would wait for it.
 pub fn last_saved(path: &Path) -> Option<Timestamp> {
-    let run = LastRun::parse(&files::read(path).ok()?).ok()?;
+    let run = last_run(path)?;
     (run.snapshot.is_some() && run.finished_at <= Timestamp::now()).then_some(run.finished_at)
 }
 

@@ -85,6 +85,8 @@ fn last_run(error: Option<&str>) -> LastRun {
         error: error.map(str::to_owned),
         files: None,
         is_elsewhere: None,
+        last_saved: None,
+        before_empty_start: None,
     }
 }
 

@@ -28,6 +28,8 @@ pub struct SnapshotListing {
     pub orphans: Vec<(SnapshotLocation, Timestamp)>,
     /// The segments of a continuous backup. Only [`super::list_with_segments`] lists them.
     pub timelines: Vec<ListedTimeline>,
+    /// The paths of segments that are dated in the future. They are in no timeline.
+    pub future_segments: Vec<String>,
     /// Unfinished uploads.
     pub uploads: Vec<StoredUpload>,
     /// The names of files that are not snapshots, each with its format if that is known.

@@ -1,20 +1,23 @@
 //! Lists (`etcdha snapshot list`) and prunes (`prune`) the snapshots in a directory or below a
 //! prefix of a store.
 //!
-//! Invariant: only snapshots with a record of ours are ever removed, and never a cluster's newest
-//! valid one.
+//! Invariant: only snapshots with a record of ours are ever removed, and never the newest valid one
+//! of a history.
 
+mod histories;
 mod integrity;
 mod list;
 mod named;
+mod on_host;
 mod prune;
 mod remote;
 mod segments;
 
-use etcdha_clients::s3::{S3Access, S3Error};
+use etcdha_clients::s3::{S3Access, S3Client, S3Error};
 use etcdha_formats::snapshot::packing::is_snapshot_name;
 use etcdha_host::files::FileError;
-use etcdha_model::SnapshotLocation;
+use etcdha_model::{ObjectLocation, SnapshotLocation};
+pub use histories::choice_needed_after_empty_start;
 pub use integrity::is_intact;
 use jiff::Timestamp;
 #[cfg(test)]
@@ -23,6 +26,7 @@ pub(crate) use list::list_directory;
 pub use list::{SnapshotListing, State, StoredSnapshot};
 pub(crate) use named::FOLLOWER_MARK;
 use named::time_from_name;
+pub use on_host::list_on_host;
 pub use prune::{PruneDecision, PruneRequest, plan};
 pub(crate) use remote::list_remote;
 pub use segments::list_with_segments;
@@ -41,25 +45,44 @@ pub enum ListError {
     NoStore(SnapshotLocation),
 }
 
-/// The newest snapshot in a directory or below a prefix, or the one that `location` names.
-pub(crate) async fn newest_at(
+/// Examines the one snapshot that `location` names. Returns `None` if a store does not have it.
+pub async fn examine(
     location: &SnapshotLocation,
     store: Option<&S3Access>,
     now: Timestamp,
 ) -> Result<Option<StoredSnapshot>, ListError> {
     match location {
-        SnapshotLocation::Path(path) if !path.is_dir() => {
-            Ok(Some(list::examine_file(path.clone())?))
-        }
-        SnapshotLocation::Object(object)
-            if is_snapshot_name(&object.key) || time_from_name(&location.name()).is_some() =>
-        {
+        SnapshotLocation::Path(path) => Ok(Some(list::examine_file(path.clone())?)),
+        SnapshotLocation::Object(object) => {
             let siblings =
                 list_snapshots(&SnapshotLocation::Object(object.parent()), store, now).await?;
             let mut siblings = siblings.snapshots.into_iter();
             Ok(siblings.find(|stored| stored.location == *location))
         }
-        _ => Ok(list_snapshots(location, store, now).await?.snapshots.pop()),
+    }
+}
+
+/// Returns true if a key of a store stands for the snapshots below it. One without a final slash does
+/// so unless it is named like a snapshot, or there is such an object.
+///
+/// # Errors
+/// The store can't be reached.
+pub async fn is_prefix(object: &ObjectLocation, store: &S3Access) -> Result<bool, S3Error> {
+    if object.key.is_empty() || object.key.ends_with('/') {
+        return Ok(true);
+    }
+    let name = object.key.rsplit('/').next().unwrap_or_default();
+    if is_snapshot_name(name) || time_from_name(name).is_some() {
+        return Ok(false);
+    }
+    match S3Client::new(store, &object.bucket)?
+        .size_of(&object.key)
+        .await
+    {
+        Ok(size) => Ok(size.is_none()),
+        // Credentials for one prefix are not told whether anything is beside it.
+        Err(error) if error.status().is_some() => Ok(true),
+        Err(error) => Err(error),
     }
 }
 

@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_formats::snapshot::segments::{ListedTimeline, Moment, SegmentName, periods, retain};
+use etcdha_formats::snapshot::history::{Placement, Relation};
+use etcdha_formats::snapshot::segments::{
+    ListedTimeline, Moment, Period, SegmentName, periods, retain_by_period,
+};
 use etcdha_formats::snapshot::{Reason, Retention};
 use etcdha_model::{RefusalId, SnapshotLocation, counted};
 use etcdha_plan::{Action, Plan, RemoveSegments, RemoveSnapshot, RemoveUpload, Step, Target};
 use jiff::{SignedDuration, Timestamp};
 
+use super::histories::placements;
 use super::list::{SnapshotListing, State, StoredSnapshot};
 use super::named::is_of_follower;
 use super::segments::bases;
@@ -22,6 +26,8 @@ pub struct PruneRequest {
     pub retention: Retention,
     /// The snapshots that this run has just saved. They are kept regardless of rules and clocks.
     pub saved: Vec<SnapshotLocation>,
+    /// Whether to remove the backups of data that the cluster has lost to an empty start.
+    pub removes_lost_data: bool,
     /// The age at which an unfinished upload counts as abandoned.
     pub upload_age: SignedDuration,
     /// The current time.
@@ -37,6 +43,18 @@ pub struct PruneDecision {
     pub reasons: Vec<Reason>,
     /// False for one that etcdha did not save, or that is damaged: it is left alone.
     pub is_ours: bool,
+    placement: Option<Placement>,
+}
+
+impl PruneDecision {
+    /// Returns how it relates to the newest snapshot.
+    pub fn relation(&self) -> Relation {
+        self.placement.map_or(Relation::Unknown, |it| it.relation)
+    }
+
+    fn history(&self) -> Option<usize> {
+        self.placement.map(|it| it.history)
+    }
 }
 
 /// The result of planning a prune.
@@ -107,31 +125,36 @@ pub async fn plan(
     Ok(Pruning { decisions, plan })
 }
 
-/// Applies the rules to each cluster separately, so that a busy one does not displace another's
-/// snapshots.
+/// Applies the rules to each history separately. So neither another cluster nor one that has started
+/// empty displaces a snapshot, and those from before a restore give way to the later ones.
 async fn apply_retention(
     request: &PruneRequest,
     found: Vec<StoredSnapshot>,
     mut is_good: impl AsyncFnMut(&StoredSnapshot) -> bool,
 ) -> Vec<PruneDecision> {
+    let placements = placements(&found, request.now);
     let mut decisions: Vec<PruneDecision> = found
         .into_iter()
-        .map(|stored| PruneDecision {
+        .zip(placements)
+        .map(|(stored, placement)| PruneDecision {
             is_ours: stored.record.is_some() && !matches!(stored.state, State::Damaged(_)),
             stored,
             reasons: Vec::new(),
+            placement,
         })
         .collect();
-    let mut clusters: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    let mut histories: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (index, one) in decisions.iter_mut().enumerate() {
-        if one.is_ours && one.stored.is_future_dated(request.now) {
-            one.reasons.push(Reason::InFuture);
-        } else if let (true, Some(record)) = (one.is_ours, &one.stored.record) {
-            let indices = clusters.entry(record.cluster.id.clone()).or_default();
-            indices.push(index);
+        let is_given_up = request.removes_lost_data && one.relation() == Relation::BeforeEmptyStart;
+        if !one.is_ours || is_given_up {
+            continue;
+        }
+        match one.history() {
+            Some(history) => histories.entry(history).or_default().push(index),
+            None => one.reasons.push(Reason::InFuture),
         }
     }
-    for indices in clusters.into_values() {
+    for indices in histories.into_values() {
         let times: Vec<Timestamp> = indices
             .iter()
             .map(|at| decisions[*at].stored.taken_at)
@@ -144,8 +167,8 @@ async fn apply_retention(
         for (index, reasons) in indices.iter().zip(retention.evaluate(&times)) {
             let one = &mut decisions[*index];
             one.reasons = reasons;
-            if one.reasons.is_empty() && request.saved.contains(&one.stored.location) {
-                one.reasons.push(Reason::JustSaved);
+            if one.reasons.is_empty() {
+                one.reasons.extend(reason_beyond_rules(request, one));
             }
         }
         let is_removed = |index: &usize| decisions[*index].reasons.is_empty();
@@ -165,6 +188,19 @@ async fn apply_retention(
         }
     }
     decisions
+}
+
+fn reason_beyond_rules(request: &PruneRequest, one: &PruneDecision) -> Option<Reason> {
+    let placement = one.placement?;
+    if request.saved.contains(&one.stored.location) {
+        Some(Reason::JustSaved)
+    } else if placement.shows_empty_start && !request.removes_lost_data {
+        Some(Reason::AfterEmptyStart)
+    } else {
+        placement
+            .is_last_of_its_members
+            .then_some(Reason::LastOfItsMembers)
+    }
 }
 
 /// Returns how many of these snapshots, which are in ascending order, `--keep-last` keeps.
@@ -192,7 +228,7 @@ fn prune_segments(
 ) -> Vec<Action> {
     let bases = bases(decisions.iter().map(|one| &one.stored), request.now);
     let periods = periods(bases, timelines);
-    let retained = retain(&periods, |cluster| horizon(decisions, cluster, request.now));
+    let retained = retain_by_period(&periods, |period| horizon(request, decisions, period));
     for index in retained.bases {
         if decisions[index].reasons.is_empty() {
             decisions[index].reasons.push(Reason::Continued);
@@ -213,15 +249,35 @@ fn prune_segments(
     removals.collect()
 }
 
-/// Returns from when on every moment of a cluster is kept: from the oldest snapshot that is kept for
-/// being recent, or else from the newest one. Those of earlier hours and days are single moments.
-fn horizon(decisions: &[PruneDecision], cluster: &str, now: Timestamp) -> Option<Moment> {
+/// Returns from when on every moment of a period's history is kept: from the oldest snapshot that is
+/// kept for being recent, or else from the newest one. Those of earlier hours and days are single
+/// moments.
+fn horizon(
+    request: &PruneRequest,
+    decisions: &[PruneDecision],
+    period: &Period<'_>,
+) -> Option<Moment> {
+    let has_its_id = |one: &&PruneDecision| {
+        let base = one.stored.as_base(request.now);
+        base.is_some_and(|(cluster, _)| cluster == period.cluster)
+    };
+    let member = match period.bases.first() {
+        Some(base) => &decisions[base.index],
+        None => decisions.iter().find(has_its_id)?,
+    };
+    let is_given_up = request.removes_lost_data && member.relation() == Relation::BeforeEmptyStart;
+    if is_given_up && !period.bases.is_empty() {
+        return Some(Moment {
+            revision: i64::MAX,
+            time: Timestamp::MAX,
+        });
+    }
     let kept = decisions.iter().filter(|one| !one.reasons.is_empty());
     let kept = kept.filter_map(|one| {
-        let (of, moment) = one.stored.as_base(now)?;
+        let (_, moment) = one.stored.as_base(request.now)?;
         let recent = [Reason::Last, Reason::LastGood, Reason::JustSaved];
         let is_recent = one.reasons.iter().any(|reason| recent.contains(reason));
-        (of == cluster).then_some((moment, is_recent))
+        (one.history() == member.history()).then_some((moment, is_recent))
     });
     let kept: Vec<_> = kept.collect();
     let oldest_recent = kept.iter().find(|(_, is_recent)| *is_recent);
@@ -298,6 +354,7 @@ mod tests {
             directory: SnapshotLocation::Path("/backups".into()),
             retention: Retention::default(),
             saved: Vec::new(),
+            removes_lost_data: false,
             upload_age: SignedDuration::from_hours(24),
             now: "2026-03-01T00:00:00Z".parse().unwrap(),
         }
@@ -367,6 +424,38 @@ mod tests {
         ];
         let removed = removed(found, 2, |_| true);
         assert_eq!(removed, ["remove snapshot /backups/a-01.db"]);
+    }
+
+    fn at_revision(day: i8, cluster: &str, revision: i64) -> StoredSnapshot {
+        let mut stored = stored(day, cluster);
+        stored.record.as_mut().unwrap().revision = revision;
+        stored
+    }
+
+    #[test]
+    fn the_last_snapshots_before_an_empty_start_stay_until_they_are_given_up() {
+        let revisions = (1..).zip([700, 800, 900, 3, 500, 1000, 2000]);
+        let found = Vec::from_iter(revisions.map(|(day, it)| at_revision(day, "a", it)));
+        let gone = ["01", "05"].map(|day| format!("remove snapshot /backups/a-{day}.db"));
+        assert_eq!(removed(found.clone(), 2, |_| true), gone);
+
+        let mut request = request();
+        (request.retention.last, request.removes_lost_data) = (2, true);
+        let found = SnapshotListing {
+            snapshots: found,
+            ..SnapshotListing::default()
+        };
+        let pruning = block_on(plan(&request, found, async |_: &StoredSnapshot| true)).unwrap();
+        assert_eq!(pruning.plan.steps.len(), 5);
+    }
+
+    #[test]
+    fn the_snapshots_from_before_restores_age_out() {
+        let restored = |day: i8| at_revision(day, &day.to_string(), i64::from(day) * 1_000_000_000);
+        assert_eq!(
+            removed([1, 2, 3, 4].map(restored).into(), 1, |_| true).len(),
+            3
+        );
     }
 
     #[test]

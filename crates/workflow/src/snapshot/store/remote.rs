@@ -12,11 +12,14 @@ use etcdha_model::{ObjectLocation, SnapshotLocation};
 use jiff::Timestamp;
 use tokio::task::JoinSet;
 
-use super::list::{ReadRecord, SnapshotListing, StoredUpload, state_from_record, stored};
+use super::list::{ReadRecord, SnapshotListing, State, StoredUpload, state_from_record, stored};
 use super::named::time_from_name;
 
 /// How many records are read concurrently.
 const CONCURRENCY: usize = 8;
+
+/// If more records than this can't be read, the fault is the store's or that of the credentials.
+const MAX_UNREADABLE: usize = 3;
 
 /// The suffix of a record's name.
 const RECORD: &str = ".json";
@@ -37,7 +40,7 @@ pub(crate) async fn list_remote(
         .into_iter()
         .map(|object| (object.key.clone(), object))
         .collect();
-    let mut records = read_records(&client, &listed).await?;
+    let (mut records, unreadable) = read_records(&client, &listed).await?;
     let mut found = SnapshotListing::default();
     let location = |key: &str| {
         SnapshotLocation::Object(ObjectLocation {
@@ -56,7 +59,10 @@ pub(crate) async fn list_remote(
             continue;
         }
         let record = records.remove(key);
-        let state = state_from_record(record.as_ref(), object.size);
+        let state = match unreadable.get(key) {
+            Some(why) => State::Damaged(format!("its record can't be read: {why}")),
+            None => state_from_record(record.as_ref(), object.size),
+        };
         let written = named.or(object.modified).unwrap_or(Timestamp::UNIX_EPOCH);
         let mut one = stored(location(key), object.size, written, record, state);
         let archive = listed.get(&format!("{key}{FILES_SUFFIX}"));
@@ -82,11 +88,12 @@ pub(crate) async fn list_remote(
     Ok(found)
 }
 
-/// Reads the records among `listed`, by the keys of their snapshots.
+/// Reads the records among `listed`, by the keys of their snapshots. Also returns why some can't be
+/// read.
 async fn read_records(
     client: &Arc<S3Client>,
     listed: &BTreeMap<String, ListedObject>,
-) -> Result<BTreeMap<String, ReadRecord>, S3Error> {
+) -> Result<(BTreeMap<String, ReadRecord>, BTreeMap<String, String>), S3Error> {
     let keys = listed.keys().filter_map(|key| {
         let snapshot = key.strip_suffix(RECORD)?;
         let is_small = listed[key].size <= SnapshotRecord::MAX_BYTES as u64;
@@ -94,7 +101,7 @@ async fn read_records(
     });
     let mut keys = keys.collect::<Vec<_>>().into_iter();
     let mut reading = JoinSet::new();
-    let mut records = BTreeMap::new();
+    let (mut records, mut unreadable) = (BTreeMap::new(), BTreeMap::new());
     loop {
         while reading.len() < CONCURRENCY
             && let Some(key) = keys.next()
@@ -106,15 +113,18 @@ async fn read_records(
             });
         }
         let Some(read) = reading.join_next().await else {
-            return Ok(records);
+            return Ok((records, unreadable));
         };
         let (key, bytes) = match read {
             Ok(read) => read,
             Err(join_error) => std::panic::resume_unwind(join_error.into_panic()),
         };
-        // Skip a record that was deleted after the listing.
-        if let Some(bytes) = bytes? {
-            records.insert(key, SnapshotRecord::parse(&bytes));
+        match bytes {
+            Ok(Some(bytes)) => drop(records.insert(key, SnapshotRecord::parse(&bytes))),
+            // It was deleted after the listing.
+            Ok(None) => {}
+            Err(error) if unreadable.len() == MAX_UNREADABLE => return Err(error),
+            Err(error) => drop(unreadable.insert(key, error.to_string())),
         }
     }
 }

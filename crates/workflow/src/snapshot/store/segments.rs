@@ -1,14 +1,13 @@
 //! Lists the segments of a continuous backup by their names, without reading any.
 
-use std::fs;
-use std::path::Path;
-
 use etcdha_clients::s3::{S3Access, S3Client, S3Error};
+use etcdha_formats::snapshot::is_in_future;
 use etcdha_formats::snapshot::segments::{
     Base, ListedSegment, ListedTimeline, Moment, Period, SEGMENTS, SegmentName, TimelineName,
     periods,
 };
 use etcdha_host::files::{self, FileError};
+use etcdha_host::{HostPath, stat};
 use etcdha_model::{ObjectLocation, SnapshotLocation};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
@@ -26,15 +25,12 @@ pub async fn list_with_segments(
     now: Timestamp,
 ) -> Result<SnapshotListing, ListError> {
     let mut found = list_snapshots(location, store, now).await?;
-    found.timelines = match (location.join(SEGMENTS), store) {
-        (SnapshotLocation::Path(path), _) => list_directories(&path)?,
+    let timelines = match (location.join(SEGMENTS), store) {
+        (SnapshotLocation::Path(path), _) => list_directories(&path.into())?,
         (SnapshotLocation::Object(prefix), Some(access)) => list_prefixes(access, &prefix).await?,
         (SnapshotLocation::Object(_), None) => return Err(ListError::NoStore(location.clone())),
     };
-    found.timelines.retain(|it| !it.segments.is_empty());
-    for timeline in &mut found.timelines {
-        timeline.segments.sort();
-    }
+    found.add_timelines(timelines, now);
     Ok(found)
 }
 
@@ -52,6 +48,24 @@ impl StoredSnapshot {
 }
 
 impl SnapshotListing {
+    pub(super) fn add_timelines(&mut self, mut timelines: Vec<ListedTimeline>, now: Timestamp) {
+        for timeline in &mut timelines {
+            // Such a segment would make its history the latest until that day.
+            let is_ahead = |it: &mut ListedSegment| is_in_future(it.name.until, now);
+            let ahead = timeline.segments.extract_if(.., is_ahead);
+            self.future_segments
+                .extend(ahead.map(|it| it.name.path(&timeline.name)));
+            timeline.segments.sort();
+        }
+        timelines.retain(|it| !it.segments.is_empty());
+        self.timelines = timelines;
+    }
+
+    /// Returns the highest revision of any snapshot or segment.
+    pub fn highest_revision(&self, now: Timestamp) -> Option<i64> {
+        self.periods(now).iter().map(|it| it.end().revision).max()
+    }
+
     /// Returns what can be restored. The index of a base is its place among the snapshots.
     pub fn periods(&self, now: Timestamp) -> Vec<Period<'_>> {
         periods(bases(&self.snapshots, now), &self.timelines)
@@ -78,9 +92,9 @@ fn segment_in(hour: &str, name: &str) -> Option<SegmentName> {
     SegmentName::parse(name).filter(|name| name.hour() == hour)
 }
 
-fn list_directories(root: &Path) -> Result<Vec<ListedTimeline>, FileError> {
-    let names_in = |path: &Path| {
-        if path.is_dir() {
+pub(super) fn list_directories(root: &HostPath) -> Result<Vec<ListedTimeline>, FileError> {
+    let names_in = |path: &HostPath| {
+        if stat::is_dir(path)? {
             files::list(path)
         } else {
             Ok(Vec::new())
@@ -94,12 +108,12 @@ fn list_directories(root: &Path) -> Result<Vec<ListedTimeline>, FileError> {
         let (directory, mut segments) = (root.join(name.to_string()), Vec::new());
         for hour in names_in(&directory)? {
             let folder = directory.join(&hour);
-            segments.extend(names_in(&folder)?.iter().filter_map(|file| {
-                let name = segment_in(&hour, file)?;
-                // It may have been pruned since.
-                let size = fs::metadata(folder.join(file)).ok()?.len();
-                Some(ListedSegment { name, size })
-            }));
+            if !stat::is_dir(&folder)? {
+                continue;
+            }
+            for (file, size) in files::list_with_sizes(&folder)? {
+                segments.extend(segment_in(&hour, &file).map(|name| ListedSegment { name, size }));
+            }
         }
         timelines.push(ListedTimeline { name, segments });
     }

@@ -12,6 +12,12 @@ pub struct Plan<'a> {
     pub command: &'a str,
     /// A one-line summary.
     pub headline: &'a str,
+    /// For a restore: whose data takes the place of the cluster's, and from which moment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data: Option<&'a str>,
+    /// For a restore: what will be lost, if anything.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loss: Option<&'a str>,
     /// The steps, in order.
     pub steps: Vec<PlanStep<'a>>,
     /// The checks that passed.

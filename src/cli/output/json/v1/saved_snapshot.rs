@@ -109,6 +109,9 @@ pub struct SnapshotItem {
     /// What is damaged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// How it relates to the newest snapshot: `same-history`, `before-restore`,
+    /// `before-empty-start`, `other-cluster` or `unknown`.
+    pub history: &'static str,
     /// The record beside it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<serde_json::Value>"))]

@@ -72,6 +72,10 @@ pub struct SnapshotClusterRestore<'a> {
     pub members: Vec<RestoredClusterMember>,
     /// Nodes whose apiservers were brought back, in order.
     pub apiservers: Vec<String>,
+    /// How many nodes of the cluster file have renewed their Leases since.
+    pub reporting_nodes: usize,
+    /// The nodes that have not.
+    pub silent_nodes: Vec<String>,
     /// When the members' data was verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proven_at: Option<String>,

@@ -147,6 +147,7 @@ fn logs_are_compared_again_unless_the_plan_discards_their_writes() {
     );
     // m1 has started on an empty disk, and an apiserver writes to it.
     observed.running = vec![running("m1", OLD, 3, true)];
+    observed.origin.relation = Relation::BeforeEmptyStart;
     assert_eq!(
         compared(&request, &observed).unwrap(),
         format!("m2,m3 {known}")
