@@ -4,10 +4,13 @@
 use std::io::Cursor;
 
 use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_formats::snapshot::schedule::FollowerStatus;
 use etcdha_formats::snapshot::segments::{
-    At, BuildError, Checkpoint, History, Segment, SegmentName, Stop, TimelineName,
+    At, BuildError, Checkpoint, DeletionSearch, History, KeySelector, Segment, SegmentName, Stop, TimelineName,
 };
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 
 /// It ends at revision 46.
 const BASE: &[u8] = include_bytes!("../../tests/data/snapshots/etcd-3.5-nocompact.snapshot.db");
@@ -16,14 +19,26 @@ pub(crate) fn run(bytes: &[u8]) {
     if let Ok(segment) = Segment::parse(bytes) {
         assert!(segment.after.revision < segment.last());
         append(&segment);
+        search_for_deletions(&segment);
     }
     let _ = (Checkpoint::parse(bytes), FollowerStatus::parse(bytes));
     let text = crate::text(bytes);
-    let _ = text.parse::<At>();
+    let _ = At::parse_typed(text, &Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC));
+    let _ = text.parse::<KeySelector>();
+    let _ = KubeSystem::parse(KubeSystem::DEFAULT_KEY.as_bytes(), bytes);
     if let Some(name) = SegmentName::parse(text) {
         assert!(!name.hour().contains('/') && !text.contains('/'));
     }
     assert!(TimelineName::parse(text).is_none() || !text.contains(['/', '.']));
+}
+
+fn search_for_deletions(segment: &Segment<'_>) {
+    let all = "/".parse().expect("it is a prefix");
+    let mut search = DeletionSearch::new(all, segment.after.revision);
+    if search.append(segment).is_ok() {
+        let revisions = segment.after.revision + 1..=segment.last();
+        assert!(search.finish().iter().all(|it| revisions.contains(&it.began.revision)));
+    }
 }
 
 fn append(segment: &Segment<'_>) {
