@@ -18,6 +18,7 @@ mod save;
 mod save_concurrent;
 mod schedule;
 mod store;
+mod store_proxy;
 pub(crate) mod store_server;
 mod store_tls;
 mod timer;

@@ -2,6 +2,8 @@
 
 mod backup;
 mod changes;
+mod deletions;
+mod faulty_store;
 mod hashes;
 
 use std::fs;
