@@ -9,6 +9,7 @@ mod expired;
 mod first_restart;
 mod frontend;
 mod frontend_load;
+mod histories;
 mod in_use;
 mod ipvs_worker;
 mod lost_files;
