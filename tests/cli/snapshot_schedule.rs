@@ -198,6 +198,16 @@ fn a_member_s_job_gets_all_it_needs_or_nothing_is_written() {
         assert_eq!(sandbox.files_below("m1/etc/systemd/system"), ["keep"]);
     };
     refused(install, "snapshot.env");
+    sandbox.file("s3.env", "A=b\nexport AWS_SECRET_ACCESS_KEY=hush\n");
+    let said = expect(
+        2,
+        sandbox.run(&format!("{install} --environment-file s3.env")),
+    )
+    .stderr;
+    assert!(
+        said.contains("line 2 of") && !said.contains("hush"),
+        "{said}"
+    );
     sandbox.file("s3.env", "AWS_SECRET_ACCESS_KEY=hush\n");
     let install = format!("{install} --environment-file s3.env");
     refused(&install, "m2 has no");
@@ -230,6 +240,21 @@ fn a_job_that_fails_before_it_connects_records_why() {
         record["error"].as_str().unwrap().contains("missing.crt"),
         "{record}"
     );
+}
+
+#[test]
+fn lint_warns_of_files_of_the_store_that_this_machine_lacks() {
+    let sandbox = members();
+    let backup =
+        "backup: {location: 's3://etcd/prod', store: {credentials: keys, ca: store.crt}}\n";
+    sandbox.file("etcdha.yaml", &(sandbox.read("etcdha.yaml") + backup));
+    sandbox.file("store.crt", "");
+    let said = expect(0, sandbox.run("lint etcdha.yaml")).all();
+    assert!(
+        said.contains("backup.store.credentials: this machine has no"),
+        "{said}"
+    );
+    assert!(!said.contains("backup.store.ca"), "{said}");
 }
 
 #[test]

@@ -1,5 +1,8 @@
-//! What the files `kubeadm.config` and `addons` mean for the cluster file that names them.
+//! What the files `kubeadm.config`, `addons` and `backup.store` mean for the cluster file that names them.
 
+use std::path::PathBuf;
+
+use etcdha_host::stat;
 use etcdha_model::{ClusterSpec, Diagnostic, Role, Severity};
 
 use super::read_inputs;
@@ -44,7 +47,30 @@ pub fn named_file_diagnostics(spec: &ClusterSpec) -> Vec<Diagnostic> {
             .iter()
             .map(|it| diagnostic(Severity::Error, "addons", &it.what)),
     );
+    found.extend(missing_store_files(spec));
     found
+}
+
+/// These are only warnings, because the hosts may have their copies already.
+fn missing_store_files(spec: &ClusterSpec) -> Vec<Diagnostic> {
+    let Some(store) = spec.backup.as_ref().map(|backup| &backup.store) else {
+        return Vec::new();
+    };
+    let named = [
+        ("backup.store.credentials", &store.credentials),
+        ("backup.store.ca", &store.ca),
+    ];
+    let if_missing = |(key, path): (&str, &Option<PathBuf>)| {
+        let path = path
+            .as_ref()
+            .filter(|path| stat::exists(path).is_ok_and(|exists| !exists))?;
+        let why = format!(
+            "this machine has no {}, which a restore from here needs",
+            path.display()
+        );
+        Some(diagnostic(Severity::Warning, key, &why))
+    };
+    named.into_iter().filter_map(if_missing).collect()
 }
 
 /// Returns one line for each field in which `kubeadm.config` disagrees with the cluster file.

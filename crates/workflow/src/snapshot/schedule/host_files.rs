@@ -143,6 +143,25 @@ impl<'a> HostFiles<'a> {
         Ok(path)
     }
 
+    /// Fails if the credentials in a file of variables are written for a shell. systemd would skip
+    /// those lines, and the job would only say that it has none.
+    pub(super) fn ensure_no_export(&self, named: &Path) -> Result<(), ScheduleError> {
+        let contents = match self.node.read(named)? {
+            Some(contents) => Some(contents),
+            None => files::read_optional(named)?,
+        };
+        let contents = Zeroizing::new(contents.unwrap_or_default());
+        let mut lines = contents.split(|byte| *byte == b'\n');
+        match lines.position(|line| line.trim_ascii_start().starts_with(b"export AWS_SECRET_")) {
+            Some(index) => Err(ScheduleError::Invalid(format!(
+                "line {} of {} begins with export, which systemd does not accept; write NAME=VALUE",
+                index + 1,
+                named.display()
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the files with which the host's apiserver connects to etcd, if it has one.
     fn of_apiserver(&self) -> Result<Option<[PathBuf; 3]>, FileError> {
         let manifest = self

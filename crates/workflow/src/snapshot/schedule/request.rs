@@ -211,6 +211,9 @@ impl ScheduleRequest {
             }
         }
         if self.file == JobFile::Systemd {
+            if needs_credentials {
+                files.ensure_no_export(&self.environment_file)?;
+            }
             match files.provide(&self.environment_file, environment_name, no_credentials) {
                 Ok(provided) => self.environment_file = provided,
                 Err(ScheduleError::Refused(_)) if !needs_credentials => {}
