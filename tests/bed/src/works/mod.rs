@@ -87,8 +87,13 @@ impl<'a> Check<'a> {
         for host in &self.cluster.hosts {
             host.power_off()?;
         }
+        // A host whose etcd is a service does not finish booting until there is a quorum.
         for host in &self.cluster.hosts {
-            host.power_on()?;
+            host.heal()?;
+            host.launch()?;
+        }
+        for host in &self.cluster.hosts {
+            host.wait_booted()?;
         }
         self.works(written)
     }
