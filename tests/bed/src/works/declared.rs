@@ -1,5 +1,7 @@
 //! Reads from a cluster file which hosts have which role.
 
+use std::net::IpAddr;
+
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
@@ -14,7 +16,7 @@ struct File {
 #[derive(Deserialize)]
 struct Entry {
     name: String,
-    address: String,
+    address: IpAddr,
     #[serde(default)]
     roles: Vec<String>,
     topology: Option<String>,
@@ -39,8 +41,9 @@ impl<'a> Declared<'a> {
             if entry.state.as_deref() == Some("absent") {
                 continue;
             }
-            let mut hosts = bed.hosts().iter();
-            let host = hosts.find(|host| host.address().to_string() == entry.address);
+            let has_address =
+                |host: &&Host| entry.address == host.address() || entry.address == host.address6();
+            let host = bed.hosts().iter().find(has_address);
             let host = host.with_context(|| format!("no host has {}", entry.address))?;
             let has = |role: &str| entry.roles.iter().any(|it| it == role);
             let topology = entry.topology.as_ref().or(file.topology.as_ref());

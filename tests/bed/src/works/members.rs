@@ -134,8 +134,17 @@ fn ensure_one_cluster(members: &[Member<'_>]) -> Result<()> {
 }
 
 fn ensure_same_data(members: &[Member<'_>]) -> Result<()> {
-    let answer = members[0].json(&["get", "any"])?;
-    let revision = format!("--rev={}", answer["header"]["revision"]);
+    let latest = members[0].json(&["endpoint", "hashkv"])?;
+    let (latest, compacted) = (
+        &latest[0]["HashKV"]["header"]["revision"],
+        &latest[0]["HashKV"]["compact_revision"],
+    );
+    // etcd 3.4 does not accept the revision of the last compaction, which a restore begins with.
+    let revision = if latest == compacted {
+        "--rev=0".to_owned()
+    } else {
+        format!("--rev={latest}")
+    };
     let mut hashes = BTreeSet::new();
     for member in members {
         let answer = member.json(&["endpoint", "hashkv", &revision])?;
