@@ -44,7 +44,10 @@ fn the_data_of_stopped_members_gives_way_to_another_cluster_only_on_request() {
     let mut observed = observed(&request);
     observed.origin.relation = Relation::OtherCluster;
     assert_eq!(refusal(&request, &observed), None);
+    // No member could start from data without a readable log.
     observed.members[0].data.as_mut().unwrap().has_member = true;
+    assert_eq!(refusal(&request, &observed), None);
+    observed.members[0].data.as_mut().unwrap().identity = Some((MemberId(7), OLD));
     assert_eq!(
         refusal(&request, &observed),
         Some("backup-of-other-cluster")
