@@ -111,7 +111,7 @@ fn serve(mut client: &TcpStream, store: SocketAddr, state: &Mutex<State>) -> io:
     match fault {
         Some(Fault::Unanswered) => answer.clear(),
         Some(_) if answer.len() > end_of_head => {
-            answer.truncate(end_of_head.midpoint(answer.len()))
+            answer.truncate(end_of_head.midpoint(answer.len()));
         }
         Some(_) => answer.truncate(end_of_head / 2),
         None => {}
