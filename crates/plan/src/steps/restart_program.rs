@@ -73,7 +73,7 @@ impl Operation for RestartProgram {
             let runs = node.processes(&self.program)?.iter().any(is_old);
             // No process is signalled while the kubelet is down, as it is for a moment when the
             // step before has restarted it.
-            if let (Starter::Manifest(path), true) = (&self.starter, runs && self.in_place) {
+            if let (Starter::Manifest(path), true) = (&self.starter, runs) {
                 static_pod::end_container(&context.hosts, node, path, is_old, progress).await?;
             }
             Ok((!runs)
