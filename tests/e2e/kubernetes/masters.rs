@@ -163,7 +163,7 @@ impl Masters {
 
     /// Returns what the check finds in a cluster that must not work.
     pub(crate) fn what_fails(&self) -> String {
-        let check = self.check().waiting(Duration::from_secs(20));
+        let check = self.check().with_deadline(Duration::from_secs(20));
         format!(
             "{:#}",
             check.works(&self.written.lock().unwrap()).unwrap_err()

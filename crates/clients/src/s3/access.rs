@@ -65,15 +65,15 @@ pub struct S3Access {
     pub(super) credentials: rusty_s3::Credentials,
     pub(super) proxy: ProxySettings,
     pub(super) timeout: Duration,
-    pub(super) is_patient: bool,
+    pub(super) is_unattended: bool,
 }
 
 impl S3Access {
     /// Makes requests wait for minutes while the store asks them to slow down, as suits a job that
     /// would otherwise not run again for hours.
     #[must_use]
-    pub fn patient(mut self) -> Self {
-        self.is_patient = true;
+    pub fn unattended(mut self) -> Self {
+        self.is_unattended = true;
         self
     }
 }
@@ -140,7 +140,7 @@ impl S3Settings {
             credentials,
             proxy: self.proxy,
             timeout: self.timeout,
-            is_patient: false,
+            is_unattended: false,
         })
     }
 }

@@ -79,7 +79,7 @@ impl S3Client {
     }
 
     pub(super) fn retries(&self) -> Retries {
-        Retries::new(self.access.is_patient)
+        Retries::new(self.access.is_unattended)
     }
 
     /// Sends a request, retrying transient failures, and returns a successful response.

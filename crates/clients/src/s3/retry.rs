@@ -8,19 +8,19 @@ use super::error::S3Error;
 const DELAYS: [u64; 3] = [300, 1000, 3000];
 
 /// The further delays of a job that nobody waits for, while the store asks it to slow down.
-const PATIENT_DELAYS: [u64; 5] = [10_000, 20_000, 30_000, 60_000, 60_000];
+const UNATTENDED_DELAYS: [u64; 5] = [10_000, 20_000, 30_000, 60_000, 60_000];
 
 /// The attempts of one request.
 pub(super) struct Retries {
     failures: usize,
-    is_patient: bool,
+    is_unattended: bool,
 }
 
 impl Retries {
-    pub(super) fn new(is_patient: bool) -> Self {
+    pub(super) fn new(is_unattended: bool) -> Self {
         Self {
             failures: 0,
-            is_patient,
+            is_unattended,
         }
     }
 
@@ -36,15 +36,15 @@ impl Retries {
     }
 
     fn delay_after(&self, error: &S3Error) -> Option<Duration> {
-        let attempts = if error.is_throttling() && self.is_patient {
-            DELAYS.len() + PATIENT_DELAYS.len()
+        let attempts = if error.is_throttling() && self.is_unattended {
+            DELAYS.len() + UNATTENDED_DELAYS.len()
         } else if error.is_transient() {
             DELAYS.len()
         } else {
             // A policy that has just been changed may not have reached all of the store's servers.
             usize::from(error.is_denial())
         };
-        let mut delays = DELAYS.into_iter().chain(PATIENT_DELAYS).take(attempts);
+        let mut delays = DELAYS.into_iter().chain(UNATTENDED_DELAYS).take(attempts);
         delays.nth(self.failures).map(Duration::from_millis)
     }
 }
@@ -53,12 +53,12 @@ impl Retries {
 mod tests {
     use super::*;
 
-    fn total_wait(is_patient: bool, status: u16, code: &str) -> u128 {
+    fn total_wait(is_unattended: bool, status: u16, code: &str) -> u128 {
         let error = S3Error::refused("get", status, &format!("<Code>{code}</Code>"));
         let delay = |failures| {
             let retries = Retries {
                 failures,
-                is_patient,
+                is_unattended,
             };
             retries.delay_after(&error)
         };

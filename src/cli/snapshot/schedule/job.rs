@@ -189,7 +189,7 @@ impl JobArgs {
             },
             scratch: self.pack.scratch.clone(),
             spares_etcd: true,
-            store: store.access(self.places())?.map(S3Access::patient),
+            store: store.access(self.places())?.map(S3Access::unattended),
             endpoint: None,
             cluster_name: spec
                 .map(|it| it.spec.name)

@@ -95,8 +95,8 @@ pub(super) fn write(cluster: &Declared<'_>, key: &str) -> Result<()> {
     member.etcdctl(&["put", key, key]).map(drop)
 }
 
-pub(super) fn check(cluster: &Declared<'_>, keys: &[String], patience: Duration) -> Result<()> {
-    let members = wait::until("the members of etcd to agree", patience, || {
+pub(super) fn check(cluster: &Declared<'_>, keys: &[String], deadline: Duration) -> Result<()> {
+    let members = wait::until("the members of etcd to agree", deadline, || {
         let members = cluster.members.iter().map(|host| Member::of(host));
         let members = members.collect::<Result<Vec<_>>>()?;
         ensure_one_cluster(&members)?;

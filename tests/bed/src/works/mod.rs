@@ -15,7 +15,7 @@ use self::declared::Declared;
 use crate::Bed;
 
 /// How long each part of a cluster may take to come up on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(240);
+const DEADLINE: Duration = Duration::from_secs(240);
 
 /// What was written to a cluster, and must still be there.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +28,7 @@ pub struct Written {
 #[derive(Debug)]
 pub struct Check<'a> {
     cluster: Declared<'a>,
-    patience: Duration,
+    deadline: Duration,
 }
 
 impl<'a> Check<'a> {
@@ -39,14 +39,14 @@ impl<'a> Check<'a> {
     pub fn new(bed: &'a Bed, cluster_file: &str) -> Result<Self> {
         Ok(Self {
             cluster: Declared::parse(bed, cluster_file)?,
-            patience: PATIENCE,
+            deadline: DEADLINE,
         })
     }
 
     /// Waits only this long for each part, for a cluster that is expected not to work.
     #[must_use]
-    pub fn waiting(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub fn with_deadline(self, deadline: Duration) -> Self {
+        Self { deadline, ..self }
     }
 
     /// Writes another key to etcd. On Kubernetes, the first call also makes a Secret, and a token that
@@ -59,7 +59,7 @@ impl<'a> Check<'a> {
         members::write(&self.cluster, &key)?;
         written.keys.push(key);
         if written.secret.is_none() && !self.cluster.masters.is_empty() {
-            written.secret = Some(nodes::OldSecret::create(&self.cluster, self.patience)?);
+            written.secret = Some(nodes::OldSecret::create(&self.cluster, self.deadline)?);
         }
         Ok(())
     }
@@ -69,13 +69,13 @@ impl<'a> Check<'a> {
     /// # Errors
     /// It names the first thing that does not work.
     pub fn works(&self, written: &Written) -> Result<()> {
-        members::check(&self.cluster, &written.keys, self.patience)?;
+        members::check(&self.cluster, &written.keys, self.deadline)?;
         if self.cluster.masters.is_empty() {
             return Ok(());
         }
-        nodes::check(&self.cluster, self.patience)?;
+        nodes::check(&self.cluster, self.deadline)?;
         let secret = written.secret.as_ref();
-        secret.map_or(Ok(()), |secret| secret.check(&self.cluster, self.patience))
+        secret.map_or(Ok(()), |secret| secret.check(&self.cluster, self.deadline))
     }
 
     /// Checks the cluster, cuts the power of all its hosts, and checks it again.

@@ -21,15 +21,15 @@ fn kubectl(master: &Host, line: &str) -> Result<String> {
     Ok(Kubectl::admin(master)?.run(&arguments)?.stdout)
 }
 
-pub(super) fn check(cluster: &Declared<'_>, patience: Duration) -> Result<()> {
+pub(super) fn check(cluster: &Declared<'_>, deadline: Duration) -> Result<()> {
     let mut renewals = Vec::new();
     for (name, host) in &cluster.nodes {
         let what = format!("{name} to read its Node and its Lease with its own kubeconfig");
-        renewals.push(wait::until(&what, patience, || last_renewal(name, host))?);
+        renewals.push(wait::until(&what, deadline, || last_renewal(name, host))?);
     }
-    run_a_pod_on_each_node(cluster, patience)?;
+    run_a_pod_on_each_node(cluster, deadline)?;
     for ((name, host), first) in cluster.nodes.iter().zip(renewals) {
-        wait::until(&format!("{name} to renew its Lease"), patience, || {
+        wait::until(&format!("{name} to renew its Lease"), deadline, || {
             // A kubelet renews it every ten seconds, and each question starts two processes.
             std::thread::sleep(Duration::from_millis(500));
             ensure!(
@@ -57,7 +57,7 @@ fn last_renewal(node: &str, host: &Host) -> Result<String> {
 }
 
 /// The pods of a DaemonSet need the controller manager, the scheduler and every kubelet.
-fn run_a_pod_on_each_node(cluster: &Declared<'_>, patience: Duration) -> Result<()> {
+fn run_a_pod_on_each_node(cluster: &Declared<'_>, deadline: Duration) -> Result<()> {
     let name = format!("check-{}", CHECKS.fetch_add(1, Ordering::Relaxed));
     let master = cluster.masters[0];
     let images = master
@@ -83,7 +83,7 @@ fn run_a_pod_on_each_node(cluster: &Declared<'_>, patience: Duration) -> Result<
         },
     });
     master.write("/opt/check/pods.json", &daemon_set.to_string())?;
-    wait::until("an apiserver to take a DaemonSet", patience, || {
+    wait::until("an apiserver to take a DaemonSet", deadline, || {
         kubectl(master, "apply --filename=/opt/check/pods.json")
     })?;
     // Each apiserver has its own way to the kubelets.
@@ -93,13 +93,13 @@ fn run_a_pod_on_each_node(cluster: &Declared<'_>, patience: Duration) -> Result<
              --field-selector=spec.nodeName={node},status.phase=Running"
         );
         let what = format!("a new pod on {node}, and its log through {}", master.name());
-        wait::until(&what, patience, || {
+        wait::until(&what, deadline, || {
             let pods = kubectl(master, &running)?;
             let pod = pods.lines().next().context("none runs")?;
             kubectl(master, &format!("logs {pod}"))
         })?;
     }
-    wait::until("the new pods to be deleted", patience, || {
+    wait::until("the new pods to be deleted", deadline, || {
         kubectl(
             master,
             &format!("delete daemonset {name} --ignore-not-found"),
@@ -121,9 +121,9 @@ pub(super) struct OldSecret {
 }
 
 impl OldSecret {
-    pub(super) fn create(cluster: &Declared<'_>, patience: Duration) -> Result<Self> {
+    pub(super) fn create(cluster: &Declared<'_>, deadline: Duration) -> Result<Self> {
         let master = cluster.masters[0];
-        Kubectl::admin(master)?.wait_ready(patience)?;
+        Kubectl::admin(master)?.wait_ready(deadline)?;
         for line in [
             "create secret generic recorded --from-literal=a=b",
             "create serviceaccount recorded",
@@ -139,7 +139,7 @@ impl OldSecret {
         })
     }
 
-    pub(super) fn check(&self, cluster: &Declared<'_>, patience: Duration) -> Result<()> {
+    pub(super) fn check(&self, cluster: &Declared<'_>, deadline: Duration) -> Result<()> {
         for master in &cluster.masters {
             let get = format!(
                 "kubectl --kubeconfig=/dev/null --certificate-authority=/etc/kubernetes/pki/ca.crt \
@@ -148,7 +148,7 @@ impl OldSecret {
                 self.token
             );
             let what = format!("an old token to read an old Secret on {}", master.name());
-            let value = wait::until(&what, patience, || {
+            let value = wait::until(&what, deadline, || {
                 master.check(&Vec::from_iter(get.split(' ')))
             })?;
             ensure!(value.stdout == "Yg==", "the Secret has changed");

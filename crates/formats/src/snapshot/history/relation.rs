@@ -166,7 +166,7 @@ impl Pair<'_> {
         !compared.is_empty() && !compared.contains(&false)
     }
 
-    /// A single CA may have been rotated, but `kubeadm init` makes all of them anew.
+    /// A single CA may have been rotated, but `kubeadm init` replaces all of them.
     fn has_only_other_signers(&self) -> bool {
         let compared = self.compared_signers();
         compared.len() > 1 && !compared.contains(&true)
