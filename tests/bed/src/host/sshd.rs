@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::daemon::Daemon;
 use super::machine::Host;
@@ -55,9 +55,23 @@ impl Host {
             prepared.stderr
         );
         let sshd = Binaries::find().sshd()?.display().to_string();
-        let server = self.spawn("sshd", &[&sshd, "-D", "-e", "-f", "/run/keys/config"])?;
+        let mut server = self.spawn("sshd", &[&sshd, "-D", "-e", "-f", "/run/keys/config"])?;
         let address = (self.address(), 22);
-        wait::until_true("sshd", DEADLINE, || TcpStream::connect(address).is_ok())?;
+        let exit = wait::until("sshd", DEADLINE, || match server.try_wait()? {
+            Some(status) => Ok(Some(status)),
+            None => Ok(TcpStream::connect(address).map(|_| None)?),
+        });
+        let context = || {
+            format!(
+                "sshd on {} at {}, with the log {:?}",
+                self.name(),
+                address.0,
+                self.log("sshd")
+            )
+        };
+        if let Some(status) = exit.with_context(context)? {
+            bail!("{} has ended with {status}", context());
+        }
         let home = home.to_owned();
         self.state().sshd = Some(Sshd { server, home });
         Ok(prepared.stdout)
