@@ -148,3 +148,19 @@ fn no_folders_depend_on_each_other_in_a_cycle() {
         assert!(graph.is_empty(), "in {name}: {graph:#?}");
     }
 }
+
+/// The planner decides, so that the simulator and the unit tests can reach every refusal.
+#[test]
+fn the_code_that_reads_hosts_for_a_restore_refuses_nothing() {
+    let workflow = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/workflow/src");
+    let folders = ["collect/restoring", "recover", "snapshot/restore"];
+    let mut found = folders
+        .map(|folder| rust_files(&workflow.join(folder)))
+        .concat();
+    found.extend(["collect/recovering.rs", "collect/remains.rs"].map(|file| workflow.join(file)));
+    found.retain(|file| {
+        let code = without_comments_and_tests(&fs::read_to_string(file).unwrap());
+        code.contains("Refusal::new(") || code.contains("RefusalId::")
+    });
+    assert!(found.is_empty(), "{found:?}");
+}

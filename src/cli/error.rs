@@ -221,6 +221,22 @@ impl CliError {
         Some(errors.fold(first, Self::and))
     }
 
+    /// Returns true if this is a refusal with that id.
+    pub(super) fn is_refusal(&self, id: RefusalId) -> bool {
+        self.kind == Kind::Refused { id }
+    }
+
+    /// Returns true if etcdha has refused, as opposed to an operator who has declined.
+    pub(super) fn is_refused_before_any_change(&self) -> bool {
+        matches!(self.kind, Kind::Refused { .. })
+    }
+
+    /// Returns the first line of the explanation.
+    pub(super) fn reason(&self) -> &str {
+        let first = self.text.details.first().and_then(|it| it.lines().next());
+        first.unwrap_or(&self.text.what)
+    }
+
     /// Returns the exit code for this error.
     pub fn exit_code(&self) -> ExitCode {
         match self.kind {

@@ -5,21 +5,30 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_model::{BackupSpec, NodeName, shell_word};
+use etcdha_inventory::Inventory;
+use etcdha_inventory::recovering::{Disk, RecoveryObservation};
+use etcdha_inventory::restoring::BackupDetails;
+use etcdha_model::{BackupSpec, NodeName, RefusalId, SnapshotLocation, shell_word};
 use etcdha_plan::Plan;
+use etcdha_planner::commands::recover::guards::{check_disks, ensure_no_v2_keys};
+use etcdha_planner::commands::recover::{
+    COMMAND, Course, EarlierRecovery, PastEvents, Rescued, course,
+};
+use etcdha_planner::commands::restore::choice::{
+    ensure_disks_have_more, ensure_recovery_loses_least,
+};
+use etcdha_planner::commands::restore::cluster::{self as planner, DEFAULT_BUMP, LastWrites};
 use etcdha_workflow::Cluster;
-use etcdha_workflow::cluster::recover::{
-    BackupPlaces, COMMAND, CollectError, Course, Disk, DiskCopies, EarlierRecovery, PastEvents,
-    RecoveryObservation, Rescue, RescueEvents, Rescued, check_disks, collect, course,
-    ensure_no_v2_keys, observe, unused_name,
-};
-use etcdha_workflow::cluster::restore::{
-    ClusterRestoreRequest, DEFAULT_BUMP, LastWrites, last_writes,
-};
+use etcdha_workflow::collect::recovering::observe;
+use etcdha_workflow::collect::restoring::{ClusterRestoreRequest, last_writes};
 use etcdha_workflow::hosts::etcd_access::without_members;
+use etcdha_workflow::recover::{
+    BackupPlaces, CollectError, DiskCopies, Rescue, RescueEvents, collect, newest_backup,
+    receipts_of, unused_name,
+};
 use etcdha_workflow::snapshot::drill::{EtcdProgram, find_program};
 use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
-use etcdha_workflow::snapshot::source::BackupDetails;
+use etcdha_workflow::snapshot::store::SnapshotListing;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
@@ -32,13 +41,14 @@ use crate::cli::output::{Output, elapsed, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::snapshot::{
-    ClusterRestore, SavedReport, USUAL_DIRECTORY, ensure_members_remain, list_declared_stores,
-    save_unreported,
+    ClusterRestore, SavedReport, USUAL_DIRECTORY, collect_remains, ensure_members_remain,
+    list_declared_stores, save_unreported,
 };
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
 const SCRATCH: &str = "/var/tmp";
+const PROGRAM_VARIABLE: &str = "ETCDHA_ETCD";
 
 /// Bring back a cluster without a quorum from its members' disks
 ///
@@ -66,7 +76,7 @@ pub(super) struct RecoverArgs {
     #[arg(
         long = "etcd-binary",
         alias = "etcd",
-        env = "ETCDHA_ETCD",
+        env = PROGRAM_VARIABLE,
         value_name = "FILE",
         help_heading = "Target"
     )]
@@ -140,7 +150,7 @@ pub(super) fn run(args: &RecoverArgs, session: &Session, output: &Output) -> Out
         .map(|path| find_program(Some(path), None))
         .transpose()?;
     let spec = cluster_source::load(session, &args.cluster)?;
-    recover(args, spec, program.as_ref(), session, output)
+    recover(args, spec, program.as_ref(), None, session, output)
 }
 
 /// Recovers all members as a part of another command. The snapshot goes to the state directory.
@@ -152,28 +162,100 @@ pub(in crate::cli) fn recover_all(
     output: &Output,
 ) -> Outcome {
     let args = RecoverArgs {
-        file: session.run.state().join("rescued.db"),
-        program: None,
-        scratch: SCRATCH.into(),
-        backups: USUAL_DIRECTORY.into(),
-        without: Vec::new(),
-        started_empty: Vec::new(),
-        save_only: false,
-        drop_v2_keys: false,
-        wait,
         kubernetes: common.kubernetes.clone(),
-        change: common.change,
-        state: common.state.clone(),
-        etcd: common.etcd.clone(),
         cluster: common.cluster.clone(),
+        ..RecoverArgs::implied(wait, common.change, &common.state, &common.etcd, session)
     };
-    recover(&args, spec, None, session, output)
+    recover(&args, spec, None, None, session, output)
 }
 
+/// What `restore` knows when it finds that the disks may have more than its backup.
+pub(in crate::cli) struct ForRestore {
+    pub(in crate::cli) spec: Cluster,
+    pub(in crate::cli) without: Vec<NodeName>,
+    /// The backups that it would restore otherwise.
+    pub(in crate::cli) backups: Vec<(SnapshotLocation, SnapshotListing)>,
+    pub(in crate::cli) wait: Duration,
+    pub(in crate::cli) kubeconfig: Option<PathBuf>,
+    pub(in crate::cli) change: ChangeArgs,
+    pub(in crate::cli) state: StateArgs,
+    pub(in crate::cli) etcd: EtcdArgs,
+}
+
+/// Recovers as a part of `restore`.
+///
+/// # Errors
+/// Also `nothing-left` if those backups have later writes than the disks.
+pub(in crate::cli) fn recover_for_restore(
+    request: ForRestore,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let args = RecoverArgs {
+        without: request.without,
+        kubernetes: KubeconfigArgs {
+            kubeconfig: request.kubeconfig,
+        },
+        ..RecoverArgs::implied(
+            request.wait,
+            request.change,
+            &request.state,
+            &request.etcd,
+            session,
+        )
+    };
+    let rival = BackupPlaces {
+        directory: None,
+        listed: request.backups,
+    };
+    let named = std::env::var_os(PROGRAM_VARIABLE).map(PathBuf::from);
+    let program = named
+        .map(|path| find_program(Some(&path), None))
+        .transpose()?;
+    recover(
+        &args,
+        request.spec,
+        program.as_ref(),
+        Some(rival),
+        session,
+        output,
+    )
+}
+
+impl RecoverArgs {
+    /// Returns the defaults for a recovery that is a part of another command.
+    fn implied(
+        wait: Duration,
+        change: ChangeArgs,
+        state: &StateArgs,
+        etcd: &EtcdArgs,
+        session: &Session,
+    ) -> Self {
+        Self {
+            file: session.run.state().join("rescued.db"),
+            program: None,
+            scratch: SCRATCH.into(),
+            backups: USUAL_DIRECTORY.into(),
+            without: Vec::new(),
+            started_empty: Vec::new(),
+            save_only: false,
+            drop_v2_keys: false,
+            wait,
+            kubernetes: KubeconfigArgs { kubeconfig: None },
+            change,
+            state: state.clone(),
+            etcd: etcd.clone(),
+            cluster: ClusterArgs::default(),
+        }
+    }
+}
+
+/// If the backups in `alternative` have later writes than the disks, nothing is restored.
 fn recover(
     args: &RecoverArgs,
     spec: Cluster,
     program: Option<&EtcdProgram>,
+    alternative: Option<BackupPlaces>,
     session: &Session,
     output: &Output,
 ) -> Outcome {
@@ -181,15 +263,21 @@ fn recover(
     let access = access(args, &spec, output)?;
     let (run, backups) = (&session.run, session.run.backups());
     run.fetch_receipts().map_err(receipt_error)?;
-    let earlier = EarlierRecovery::read(&spec, &run.receipts()).map_err(receipt_error)?;
+    let receipts = receipts_of(&spec, &run.receipts()).map_err(receipt_error)?;
+    let mut earlier = EarlierRecovery::of(&receipts);
+    if let Some(earlier) = &mut earlier {
+        earlier.has_file = earlier.file.is_file();
+    }
     let observing = output.progress("checking the members' disks");
     // Read first, so that the restore detects every write that the observation and the copy miss.
     let last_writes = last_writes(&spec, &backups);
     let observation = block_on(observe(&spec, &args.started_empty, &backups, &access))??;
     observing.done();
     let lost = (!args.save_only).then_some(args.without.as_slice());
-    let places = backup_places(args, &spec, output);
-    let course = course(&spec, &observation, earlier, lost, &places);
+    let has_alternative = alternative.is_some();
+    let places = alternative.unwrap_or_else(|| backup_places(args, &spec, output));
+    let backup = newest_backup(&spec, &observation, &places);
+    let course = course(&spec, &observation, earlier, lost, backup.as_ref());
     if !matches!(course, Ok(Course::Nothing | Course::Resume(..))) {
         for (node, why) in &observation.lost {
             output.note(if observation.unreachable.contains(node) {
@@ -199,9 +287,18 @@ fn recover(
             });
         }
     }
+    let inventory = collect_remains(&spec, &args.without, None, session)?;
+    let is_new = match &course {
+        Ok(course) => matches!(course, Course::Rescue { without: Some(_) }),
+        Err(refusal) => refusal.id == RefusalId::NothingLeft,
+    };
+    if is_new {
+        ensure_recovery_loses_least(&inventory)?;
+    }
     let recovery = Recovery {
         args,
         spec,
+        inventory,
         last_writes,
         session,
         output,
@@ -214,15 +311,14 @@ fn recover(
             recovery.restore(rescued, without)
         }
         Course::Restore(rescued, without) => recovery.restore_new(rescued, without),
-        Course::Rescue { backup, without } => {
+        Course::Rescue { without } => {
             ensure_members_remain(&recovery.spec, without.as_deref().unwrap_or_default())?;
             let copies = recovery.collect(&observation)?;
-            let past = PastEvents::read(&recovery.spec, &run.receipts(), &observation);
             let rescue = Rescue {
                 spec: &recovery.spec,
                 observation: &observation,
                 copies: &copies,
-                past: past.map_err(receipt_error)?,
+                past: PastEvents::of(&recovery.spec, &receipts, &observation),
                 backup: backup.as_ref(),
                 backups: &places,
                 program,
@@ -230,6 +326,9 @@ fn recover(
                 wait: args.wait,
             };
             let (rescued, saved) = block_on(Box::pin(rescue.run(&recovery)))??;
+            if has_alternative {
+                ensure_disks_have_more(saved.record.revision, backup.as_ref())?;
+            }
             // Free the space for the restore, except in a dry run, whose snapshot is among them.
             let _copies = args.change.dry_run.then_some(copies);
             match without {
@@ -255,6 +354,7 @@ fn access(args: &RecoverArgs, spec: &Cluster, output: &Output) -> Result<Cluster
 struct Recovery<'a> {
     args: &'a RecoverArgs,
     spec: Cluster,
+    inventory: Inventory,
     last_writes: LastWrites,
     session: &'a Session,
     output: &'a Output,
@@ -265,10 +365,11 @@ impl Recovery<'_> {
     fn collect(&self, observation: &RecoveryObservation) -> Result<DiskCopies, CliError> {
         let copying = self.output.progress("copying and examining the data");
         let scratch = std::path::absolute(&self.args.scratch)?;
-        let copies = collect(&observation.survivors, &scratch).map_err(|error| match error {
-            CollectError::Refused(refusal) => CliError::refusal(refusal),
-            CollectError::File(error) => error.into(),
-        })?;
+        let copies =
+            collect(&self.spec, &observation.survivors, &scratch).map_err(|error| match error {
+                CollectError::Refused(refusal) => CliError::refusal(refusal),
+                CollectError::File(error) => error.into(),
+            })?;
         copying.done();
         for line in copies.disks.iter().flat_map(Disk::describe) {
             self.output.note(sanitize(&line));
@@ -334,10 +435,9 @@ impl Recovery<'_> {
 
     fn restore(&self, rescued: Rescued, without: Vec<NodeName>) -> Outcome {
         ensure_members_remain(&self.spec, &without)?;
-        let request = ClusterRestoreRequest {
-            spec: self.spec.clone(),
+        let request = planner::ClusterRestore {
+            spec: self.spec.spec.clone(),
             snapshot: rescued.file.clone(),
-            opened: None,
             backup: BackupDetails::default(),
             without,
             bump: DEFAULT_BUMP,
@@ -347,10 +447,21 @@ impl Recovery<'_> {
             from_other_cluster: false,
             last_writes: Some(self.last_writes.clone()),
             wait_seconds: self.args.wait.as_secs(),
+        };
+        let request = ClusterRestoreRequest {
+            request,
+            spec: self.spec.clone(),
+            opened: None,
             kubeconfig: self.args.kubernetes.kubeconfig.clone(),
             backup_dir: self.session.run.backups(),
         };
-        let mut restore = ClusterRestore::plan(request, true, &self.args.etcd, self.output)?;
+        let mut restore = ClusterRestore::plan(
+            request,
+            self.inventory.clone(),
+            true,
+            &self.args.etcd,
+            self.output,
+        )?;
         // The snapshot may be that of an earlier run, so that the disks were not examined.
         let dropped = &restore.planned.dropped_v2_keys;
         self.check_v2_keys(dropped)?;
@@ -394,7 +505,7 @@ fn backup_places(args: &RecoverArgs, spec: &Cluster, output: &Output) -> BackupP
         _ => args.backups.clone(),
     };
     BackupPlaces {
-        directory,
-        in_stores: declared.map_or_else(Vec::new, |it| list_declared_stores(it, output)),
+        directory: Some(directory),
+        listed: declared.map_or_else(Vec::new, |it| list_declared_stores(it, output)),
     }
 }

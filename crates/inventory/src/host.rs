@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::pods::MasterPods;
+use crate::remains::Remains;
 use crate::{EtcdSetup, Fact, JobRun, MemberConfig, Schedule};
 
 /// What is known about the host of a node. If `access` rules the host out, nothing else is collected.
@@ -54,6 +55,9 @@ pub struct HostFacts {
     pub trouble: Fact<Trouble>,
     #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
     pub pods: Fact<MasterPods>,
+    /// What is left of its member and its control plane.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub remains: Fact<Remains>,
     /// The apiservers to which its front end sends requests.
     #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
     pub front_end: Fact<BTreeSet<SocketAddr>>,
@@ -221,6 +225,7 @@ impl HostFacts {
             next_start: Fact::NotCollected,
             trouble: Fact::NotCollected,
             pods: Fact::NotCollected,
+            remains: Fact::NotCollected,
             front_end: Fact::NotCollected,
             drains: Fact::NotCollected,
             kubelet_serving_end: Fact::NotCollected,

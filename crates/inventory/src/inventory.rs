@@ -22,6 +22,7 @@ use crate::matching::node_of_member;
 use crate::moving::Moving;
 use crate::nodes::{BareHosts, ClusterNodes, NodeChecks};
 use crate::repointing::Repointing;
+use crate::restoring::Restoring;
 use crate::tls_files::FlawedFile;
 use crate::{
     ApiserverRow, Certificates, Fact, HostFacts, JobRun, KubernetesView, LeaseRow, MemberConfig,
@@ -90,6 +91,9 @@ pub struct Inventory {
     pub node_checks: Fact<NodeChecks>,
     #[serde(skip)]
     pub bare_hosts: Fact<BareHosts>,
+    /// The snapshot of a restore, and what it would replace.
+    #[serde(skip)]
+    pub restoring: Fact<Restoring>,
 }
 
 /// What the members tell only when they are asked separately.

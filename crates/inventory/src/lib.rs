@@ -28,10 +28,14 @@ pub mod moving;
 pub mod nodes;
 mod part;
 pub mod pods;
+pub mod recovering;
 mod releases;
+pub mod remains;
 pub mod repointing;
+pub mod restoring;
 mod runs;
 mod saved;
+pub mod supervisor;
 pub mod tls_files;
 
 pub use apiserver::{ApiserverPod, ApiserverRow, EtcdServers, HeldLease, LeaseRow};

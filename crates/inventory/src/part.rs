@@ -26,6 +26,9 @@ pub enum Part {
     NextStarts,
     /// What the hosts show about members and pods that do not work.
     Diagnoses,
+    /// What is left of each member and each control plane. It needs `Setups`, and `Diagnoses` includes it
+    /// for a cluster without a quorum.
+    Remains,
     Apiservers,
     Leases,
     /// The members' Nodes, and kubeadm's ConfigMap.

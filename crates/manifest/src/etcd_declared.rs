@@ -20,6 +20,15 @@ pub const QUOTA_FLAG: &str = "quota-backend-bytes";
 /// The quota of an etcd that lacks that flag.
 pub const DEFAULT_QUOTA: u64 = 2 << 30;
 
+/// Returns the quota of an etcd that has this value for the flag. A negative value means that there is
+/// none.
+pub fn quota_in_effect(value: Option<&str>) -> Option<u64> {
+    match value.map(str::parse::<i64>) {
+        Some(Ok(bytes)) if bytes != 0 => u64::try_from(bytes).ok(),
+        _ => Some(DEFAULT_QUOTA),
+    }
+}
+
 /// Returns the flags that the cluster file asks for.
 pub fn declared_settings(etcd: &EtcdSpec) -> EtcdSettings {
     declared(

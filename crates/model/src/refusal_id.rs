@@ -136,6 +136,7 @@ refusal_ids! {
     MomentNotRestorable "moment-not-restorable",
     NameDropped "name-dropped",
     NameInUse "name-in-use",
+    NewerDataLeft "newer-data-left",
     NoAddressOfFamily "no-address-of-family",
     NoApiserver "no-apiserver",
     NoApiserverCa "no-apiserver-ca",

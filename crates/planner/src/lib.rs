@@ -1,7 +1,8 @@
 //! Everything that decides, as pure functions of an inventory.
 //!
 //! `examine` turns an inventory into findings, and `commands` turns it and a request into a plan.
-//! Both use the same `guards`. The `simulator` applies a plan's steps to an inventory.
+//! Both use the same `guards`, and `loss` for a cluster that has lost files or data.
+//! The `simulator` applies a plan's steps to an inventory.
 //!
 //! Invariant: this crate does no I/O. It depends on neither `host` nor `clients`, and `clippy.toml`
 //! forbids the standard library's files, clocks and variables here.
@@ -14,6 +15,7 @@ pub mod guards;
 pub mod issuing;
 pub mod kubeadm_config;
 pub mod leadership;
+pub mod loss;
 #[cfg(test)]
 mod matching_tests;
 pub mod member_files;

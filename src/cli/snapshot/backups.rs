@@ -7,8 +7,8 @@ use std::time::Duration;
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::{Host, parallel_map};
 use etcdha_model::{BackupSpec, ClusterSpec, NodeName, SnapshotLocation};
+use etcdha_planner::commands::restore::snapshot_notes::COPY_INSTEAD;
 use etcdha_workflow::snapshot::files::{is_elsewhere, outlives_host};
-use etcdha_workflow::snapshot::inspect::COPY_INSTEAD;
 use etcdha_workflow::snapshot::source::SourceRequest;
 use etcdha_workflow::snapshot::store::{
     SnapshotListing, StoredSnapshot, examine, is_prefix, list_on_host, list_snapshots,

@@ -31,7 +31,7 @@ use etcdha_workflow::snapshot::inspect::SnapshotReadError;
 use etcdha_workflow::snapshot::source::Source;
 pub(super) use moment_args::TypedMoment;
 pub(super) use restore::{
-    ClusterRestore, RestoreClusterArgs, ensure_members_remain, restore_cluster,
+    ClusterRestore, RestoreClusterArgs, collect_remains, ensure_members_remain, restore_cluster,
 };
 pub(super) use save::{SavedReport, save_unreported};
 use selection::Purpose;

@@ -58,6 +58,22 @@ impl SourceArgs {
         self.file.is_some()
     }
 
+    /// Returns the same key and store for the newest backup in another place.
+    pub(super) fn for_location(&self, location: &SnapshotLocation) -> Self {
+        Self {
+            file: Some(location.clone()),
+            moment: MomentArgs::default(),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn find(&self, session: &Session) -> Result<Backups, CliError> {
+        let mut backups = Backups::find(self.file.as_ref(), &self.store, session)?;
+        backups.request.identity.clone_from(&self.unpack.identity);
+        backups.request.scratch.clone_from(&self.unpack.scratch);
+        Ok(backups)
+    }
+
     /// Finds the backups and opens the chosen one, showing progress if it has to be fetched, decoded or
     /// built.
     pub(super) fn open(
@@ -66,9 +82,7 @@ impl SourceArgs {
         session: &Session,
         output: &Output,
     ) -> Result<(Backups, Source), OpenError> {
-        let mut backups = Backups::find(self.file.as_ref(), &self.store, session)?;
-        backups.request.identity.clone_from(&self.unpack.identity);
-        backups.request.scratch.clone_from(&self.unpack.scratch);
+        let backups = self.find(session)?;
         let source = selection::open(&backups, &self.moment, purpose, output)?;
         Ok((backups, source))
     }
@@ -136,7 +150,9 @@ pub(super) fn open_best_files(
     source: &Source,
     output: &Output,
 ) -> Result<Option<OpenedFiles>, OpenError> {
-    let own = open_files(backups, source)?;
+    let Some(own) = open_files(backups, source)? else {
+        return Ok(None);
+    };
     let recorded = source.record.as_ref().and_then(|it| it.files.as_ref());
     let missing = some_of(
         recorded
@@ -144,14 +160,13 @@ pub(super) fn open_best_files(
             .flat_map(|it| &it.missing)
             .map(String::as_str),
     );
-    let may_be_replaced = !missing.is_empty() && backups.is_directory;
-    let Some(incomplete) = own.as_ref().filter(|_| may_be_replaced) else {
-        return Ok(own);
-    };
+    if missing.is_empty() || !backups.is_directory {
+        return Ok(Some(own));
+    }
     let listing = backups.list(false)?;
-    let opening = snapshot::files::open_earlier(&backups.request, &listing, source, incomplete);
+    let opening = snapshot::files::open_earlier(&backups.request, &listing, source, &own);
     let Some((earlier, files)) = block_on(opening)? else {
-        return Ok(own);
+        return Ok(Some(own));
     };
     output.warn(sanitize(&format!(
         "{} was saved without {missing}. What it lacks, and the manifests or units, are taken from {}.",
@@ -159,6 +174,33 @@ pub(super) fn open_best_files(
         earlier.name()
     )));
     Ok(Some(files))
+}
+
+/// Opens the files of another snapshot in the directory, for one that was saved without any. They have yet
+/// to be compared with the data.
+pub(super) fn open_files_of_directory(
+    backups: &Backups,
+    source: &Source,
+    output: &Output,
+) -> Result<Option<OpenedFiles>, CliError> {
+    if !backups.is_directory {
+        return Ok(None);
+    }
+    let listing = backups.list(false)?;
+    let opened = block_on(snapshot::files::open_last_complete(
+        &backups.request,
+        &listing,
+        source,
+    ))?;
+    Ok(opened.map(|(other, files)| {
+        output.warn(sanitize(&format!(
+            "{} was saved without the CAs and keys, so they are taken from {}. If the key for service \
+             accounts has been replaced in between, the pods need new tokens.",
+            source.location.name(),
+            other.name()
+        )));
+        files
+    }))
 }
 
 /// Opens one snapshot, showing progress.

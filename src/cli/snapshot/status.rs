@@ -2,7 +2,8 @@
 
 use clap::Args;
 use etcdha_formats::snapshot::{Status, StorageVersion};
-use etcdha_workflow::snapshot::inspect::{COPY_INSTEAD, COPY_LACKS, lacks_digest, snapshot_status};
+use etcdha_planner::commands::restore::snapshot_notes::{COPY_INSTEAD, COPY_LACKS};
+use etcdha_workflow::snapshot::inspect::{lacks_digest, snapshot_status};
 use etcdha_workflow::snapshot::source::Source;
 use serde::Serialize;
 

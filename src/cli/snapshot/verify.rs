@@ -8,8 +8,10 @@ use etcdha_formats::snapshot::verify::{
 };
 use etcdha_model::SnapshotLocation;
 use etcdha_model::hex;
-use etcdha_workflow::snapshot::encryption_keys_note;
-use etcdha_workflow::snapshot::inspect::{COPY_INSTEAD, COPY_LACKS, snapshot_verify};
+use etcdha_planner::commands::restore::snapshot_notes::{
+    COPY_INSTEAD, COPY_LACKS, encryption_keys_note,
+};
+use etcdha_workflow::snapshot::inspect::snapshot_verify;
 use serde::Serialize;
 
 use super::hashkv;

@@ -10,6 +10,7 @@ mod compact;
 mod defrag;
 pub mod enable_tls;
 pub mod issue;
+pub mod recover;
 #[cfg(test)]
 mod refusal_tests;
 pub mod release;
@@ -19,6 +20,7 @@ pub mod repoint;
 pub mod restart;
 #[cfg(test)]
 mod restart_guard_tests;
+pub mod restore;
 pub mod roles;
 pub mod size;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_manifest::EtcdSettings;
 use etcdha_manifest::etcd_declared::{
-    DEFAULT_QUOTA, QUOTA_FLAG, SettingsRecord, declared_settings,
+    QUOTA_FLAG, SettingsRecord, declared_settings, quota_in_effect,
 };
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::{changes, merged};
@@ -101,11 +101,8 @@ fn ensure_data_fits(member: &Member, flags: &FlagChanges) -> Result<(), Refusal>
     let Some(new_value) = flags.get(QUOTA_FLAG) else {
         return Ok(());
     };
-    let quota = match new_value.as_deref().map(str::parse::<i64>) {
-        // etcd takes a negative value to mean that there is no quota.
-        Some(Ok(bytes)) if bytes < 0 => return Ok(()),
-        Some(Ok(bytes)) if bytes > 0 => bytes.unsigned_abs(),
-        _ => DEFAULT_QUOTA,
+    let Some(quota) = quota_in_effect(new_value.as_deref()) else {
+        return Ok(());
     };
     let size = member.listed.status.as_ref().map_or(0, |it| it.db_size);
     if size < quota {

@@ -21,4 +21,3 @@ pub mod remarks;
 pub mod schedules;
 pub mod second_cluster;
 pub mod status;
-pub mod v2_keys;

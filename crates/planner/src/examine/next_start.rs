@@ -1,4 +1,4 @@
-//! Finds the members whose next start would split the cluster.
+//! Finds the members whose next start would split the cluster, or lose their data.
 
 use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::matching::is_listed_as;
@@ -11,6 +11,9 @@ use crate::findings::{Danger, Finding, FindingId, Fix};
 use crate::guards::next_start::{FORCE_RULE, bootstrap_warning};
 use crate::kubeadm_config::by_hand;
 use crate::request::AddRequest;
+
+/// The rule of `lint` for a data directory that is not on the host.
+const OUTSIDE_MOUNTS_RULE: &str = "M016";
 
 /// Returns the problems and the notes for `status`. A single member can't cause a split, and one
 /// that is being removed serves no apiserver.
@@ -33,6 +36,14 @@ pub fn warnings(
             } else {
                 notes.push(finding.with_danger(Danger::Notice));
             }
+        }
+        for error in config
+            .errors
+            .iter()
+            .filter(|error| error.rule == OUTSIDE_MOUNTS_RULE)
+        {
+            let message = format!("{}: {}", config.node, error.message);
+            problems.push(Finding::new(FindingId::DataInContainer, message).with_fix(&error.fix));
         }
         let is_leaving = spec
             .leaving_members()
@@ -88,6 +99,14 @@ mod tests {
         assert!(refusal.fix.contains("force-new-cluster"), "{refusal:?}");
         assert!(refusal.fix.ends_with("--ignore-lint M068"), "{refusal:?}");
         ensure_no_lint_errors(&forced, &["M068".into()]).unwrap();
+    }
+
+    #[test]
+    fn data_inside_the_container_is_a_problem_even_for_a_single_member() {
+        let config = first_member(1, "data-dir=/restored");
+        let (problems, _) = warnings(&spec_of(3), &view(&[(1, true)]), &[config]);
+        let ids = Vec::from_iter(problems.iter().map(|it| it.id));
+        assert_eq!(ids, [FindingId::DataInContainer]);
     }
 
     #[test]

@@ -135,6 +135,8 @@ finding_ids! {
     SettingsDiffer "settings-differ" Etcd Notice;
     /// A member would remove all others at its next start.
     ForceNewCluster "force-new-cluster" Etcd Warning;
+    /// A member keeps its data inside its container, and loses it with that.
+    DataInContainer "data-in-container" Etcd Critical;
     /// A member would start a second cluster on an empty disk.
     CouldBootstrap "could-bootstrap" Etcd Warning;
     /// After `kubeadm upgrade`, a member would start a second cluster on an empty disk.

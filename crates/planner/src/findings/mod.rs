@@ -5,6 +5,7 @@
 
 mod causes;
 mod id;
+pub mod v2_keys;
 
 use std::fmt;
 

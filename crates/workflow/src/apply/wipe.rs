@@ -5,6 +5,7 @@ use std::path::Path;
 use etcdha_host::node::DataDirState;
 use etcdha_host::{files, stat};
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::supervisor::MemberFiles;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{
     ClusterId, MemberId, MemberSpec, PkiLayout, PkiSpec, RefusalId, Role, Topology,
@@ -19,7 +20,7 @@ use super::newcomers::read_pod;
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
 use crate::hosts::files::removal;
-use crate::hosts::installed::MemberFiles;
+use crate::hosts::installed::locate_member;
 use crate::hosts::kubelet;
 use crate::snapshot::schedule::removal_from_leaving;
 use crate::{Cluster, ObserveError, Refusal};
@@ -95,7 +96,7 @@ pub(super) fn has_data(request: &ApplyRequest, member: &MemberSpec) -> Result<bo
 }
 
 fn locate(request: &ApplyRequest, member: &MemberSpec) -> Result<MemberFiles, ObserveError> {
-    let found = MemberFiles::locate(&request.spec, member, &request.remove.backup_dir)?;
+    let found = locate_member(&request.spec, member, &request.remove.backup_dir)?;
     found.map_err(|why| {
         let what = format!("{}: {why}", member.name);
         Refusal::new(RefusalId::HostUnexpected, what, "move that file away").into()

@@ -15,7 +15,7 @@ use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::SetDrained;
 use jiff::Timestamp;
 
-use super::{Collector, installed, member_host, next_start, pods, schedules, trouble};
+use super::{Collector, installed, member_host, next_start, pods, remains, schedules, trouble};
 use crate::frontend::local::servers;
 use crate::hosts::files::if_readable;
 use crate::hosts::{identity, kubelet};
@@ -110,6 +110,7 @@ impl Collector<'_> {
                 if host.is_reached() {
                     self.add_member_facts(spec, member, inventory, &mut host);
                     self.add_pods(spec, member, inventory, &mut host);
+                    self.add_remains(spec, member, inventory, &mut host);
                 }
                 host
             },
@@ -209,6 +210,23 @@ impl Collector<'_> {
         let is_unready = inventory.etcd.known().is_some()
             && rows.any(|row| row.node == member.name.as_str() && row.ready.is_err());
         host.pods = Fact::read(pods::observe(&spec.node(member), is_unready).map(Some));
+    }
+
+    fn add_remains(
+        &self,
+        spec: &Cluster,
+        member: &MemberSpec,
+        inventory: &Inventory,
+        host: &mut HostFacts,
+    ) {
+        let has_quorum = inventory.etcd.known().is_some_and(|view| view.has_quorum);
+        let is_wanted = self.wants(Part::Remains) || (self.diagnoses(inventory) && !has_quorum);
+        if let Some(backups) = self.sources.backups()
+            && is_wanted
+            && !member.is_worker()
+        {
+            host.remains = remains::observe(spec, member, host, &backups);
+        }
     }
 
     fn diagnoses(&self, inventory: &Inventory) -> bool {

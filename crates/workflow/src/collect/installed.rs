@@ -8,14 +8,14 @@ use etcdha_model::MemberSpec;
 use etcdha_plan::{FileExpectation, Supervisor};
 
 use crate::Cluster;
-use crate::hosts::installed::MemberFiles;
+use crate::hosts::installed::locate_member;
 
 pub(super) fn observe(
     spec: &Cluster,
     member: &MemberSpec,
     backups: &Path,
 ) -> Fact<InstalledMember> {
-    let files = match MemberFiles::locate(spec, member, backups) {
+    let files = match locate_member(spec, member, backups) {
         Ok(Ok(files)) => files,
         Ok(Err(why)) => return Fact::Unreadable(why),
         Err(error) => return Fact::read(Err(error)),

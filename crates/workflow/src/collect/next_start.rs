@@ -8,11 +8,10 @@ use etcdha_clients::etcd::ClusterView;
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
 use etcdha_inventory::matching::node_of_member;
-use etcdha_inventory::{ConfigError, MemberConfig, joining_edit, read_pod};
-use etcdha_manifest::bootstrap::{Bootstrap, FORCE_VARIABLE, forces_new_cluster, joining_service};
+use etcdha_inventory::{ConfigError, MemberConfig, read_pod};
+use etcdha_manifest::bootstrap::{Bootstrap, FORCE_VARIABLE, forces_new_cluster};
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{MemberId, MemberSpec};
-use etcdha_plan::WriteFile;
 use etcdha_planner::guards::next_start::FORCE_RULE;
 
 use crate::Cluster;
@@ -85,7 +84,7 @@ fn read(
 
 fn read_unit(config: &mut MemberConfig, unit: &EtcdUnit) {
     config.bootstrap = Bootstrap::of_service(&unit.etcd);
-    config.join_edit = joining_unit(unit);
+    config.join_edit = unit.joining_edit();
     if forces_new_cluster(&unit.etcd) {
         let (path, setting) = match (&config.join_edit, unit.etcd.config_path()) {
             (_, Some(path)) => (path, "force-new-cluster"),
@@ -104,10 +103,4 @@ fn read_unit(config: &mut MemberConfig, unit: &EtcdUnit) {
             fix: format!("remove {setting}"),
         });
     }
-}
-
-/// Returns the edit that stops a member's unit from bootstrapping a cluster, or why there is none.
-pub(crate) fn joining_unit(unit: &EtcdUnit) -> Result<WriteFile, String> {
-    let (file, new) = joining_service(&unit.etcd)?;
-    Ok(joining_edit(file, new))
 }

@@ -4,27 +4,13 @@ use std::path::PathBuf;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
+use etcdha_inventory::restoring::FoundEncryption;
 use etcdha_manifest::encryption_config::EncryptionConfig;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod};
 use zeroize::Zeroizing;
 
-/// The flag of an apiserver that names its encryption configuration.
-pub(crate) const FLAG: &str = "encryption-provider-config";
-
-/// What was found of an apiserver's encryption configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum FoundEncryption {
-    /// Its manifest names none.
-    #[default]
-    None,
-    /// The file on the host, and the names in it.
-    Config(PathBuf, EncryptionConfig),
-    /// The file is not on the host, so the apiserver can't start.
-    Missing(PathBuf),
-    /// Why it can't be examined.
-    Unknown(String),
-}
+const FLAG: &str = FoundEncryption::FLAG;
 
 /// Reads the encryption configuration that an apiserver's manifest names.
 pub(crate) fn find(node: &Node, manifest: &str) -> Result<FoundEncryption, FileError> {

@@ -12,6 +12,7 @@ pub mod files_in_use;
 pub mod identity;
 pub(crate) mod installed;
 pub(crate) mod kubelet;
+pub(crate) mod lost_files;
 pub(crate) mod pod_files;
 pub mod program;
 pub(crate) mod stored_members;

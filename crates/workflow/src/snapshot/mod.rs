@@ -2,7 +2,6 @@
 
 pub mod continuous;
 pub mod drill;
-mod encryption_keys;
 pub mod files;
 pub mod inspect;
 pub mod key;
@@ -11,5 +10,3 @@ pub mod save;
 pub mod schedule;
 pub mod source;
 pub mod store;
-
-pub use encryption_keys::encryption_keys_note;

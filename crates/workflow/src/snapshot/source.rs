@@ -19,8 +19,8 @@ use etcdha_formats::snapshot::{SnapshotRecord, record_path};
 use etcdha_host::bulk::Download;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::{Host, HostPath, scratch, space, stat};
+use etcdha_inventory::restoring::BackupDetails;
 use etcdha_model::{ObjectLocation, SnapshotLocation, bytes, hex};
-use jiff::Timestamp;
 
 use crate::config::operator_file::{self, SecretFileError};
 
@@ -80,32 +80,6 @@ impl Source {
             record: self.record.as_deref().cloned(),
             moment: self.moment.map(|chosen| chosen.moment),
             is_newest,
-        }
-    }
-}
-
-/// What is known of a backup apart from its data.
-#[derive(Clone, Debug, Default)]
-pub struct BackupDetails {
-    pub record: Option<SnapshotRecord>,
-    /// The moment that was built from a continuous backup.
-    pub moment: Option<Moment>,
-    /// True if the operator has named neither a snapshot nor a moment, and has got the newest.
-    pub is_newest: bool,
-}
-
-impl BackupDetails {
-    /// Returns when the cluster had this data, if that was recorded.
-    pub fn time(&self) -> Option<Timestamp> {
-        let taken_at = self.record.as_ref().map(|record| record.taken_at);
-        self.moment.map(|moment| moment.time).or(taken_at)
-    }
-
-    /// Describes the moment of data with this revision, such as `revision 7 of 2026-02-03T04:05:06Z`.
-    pub fn describe_moment(&self, revision: i64) -> String {
-        match self.time() {
-            Some(time) => Moment { revision, time }.to_string(),
-            None => format!("revision {revision}"),
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use etcdha_planner::commands::restore::snapshot_notes::encryption_keys_note;
 use etcdha_workflow::snapshot::drill::{DrillPlan, DrillResult};
-use etcdha_workflow::snapshot::encryption_keys_note;
 use jiff::Timestamp;
 use serde::Serialize;
 

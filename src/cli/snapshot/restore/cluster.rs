@@ -1,80 +1,90 @@
-//! `etcdha restore`.
+//! `etcdha restore` for hosts that are set up: it replaces their data.
 
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_inventory::restoring::Restoring;
+use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
 use etcdha_plan::{Action, Context, Request};
-use etcdha_workflow::apply::rebuild::{Reported, wait_for_leases};
-use etcdha_workflow::cluster::restore::{
-    ClusterRestoreRequest, DEFAULT_BUMP, Observed, PlannedRestore, bump_after_earlier_restores,
-    observe, observe_snapshot, plan,
+use etcdha_planner::commands::restore::cluster::{
+    self as planner, DEFAULT_BUMP, PlannedRestore, bump_after_earlier_restores, unknown_left_out,
 };
+use etcdha_workflow::apply::rebuild::{Reported, wait_for_leases};
+use etcdha_workflow::collect::restoring::{ClusterRestoreRequest, observe, observe_snapshot};
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
 use etcdha_workflow::snapshot::source::Source;
 use etcdha_workflow::{Cluster, Refusal};
 
+use super::super::backups::Backups;
 use super::super::moment;
 use super::super::selection::Purpose;
 use super::cluster_report::ClusterRestoreReport;
-use super::rebuild::{self, RebuildArgs};
+use super::remains::collect_remains;
 use super::request::{absolute, absolute_location};
 use super::{CommonArgs, read_with_progress, refused};
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
+use crate::cli::output::Output;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
-/// Restores the cluster, or rebuilds it if all its hosts are bare. The former spelling of the command
-/// has no `rebuilding` flags, and never rebuilds.
-pub(super) fn run(
+/// `snapshot restore --cluster` only ever replaces the data.
+pub(super) fn run_former_spelling(
     args: &CommonArgs,
-    rebuilding: Option<&RebuildArgs>,
     session: &Session,
     output: &Output,
 ) -> Outcome {
-    let own = cluster_source::read(session)?;
-    if let Some(own) = &own {
-        ensure_members_remain(&own.checked.spec, &args.without)?;
-    } else if rebuilding.is_none() || !args.source.has_identity() {
-        let fix = "or take the one in an encrypted backup: --identity FILE";
+    let Some(own) = cluster_source::read(session)? else {
+        let fix = "or take the one in an encrypted backup: etcdha restore --identity FILE";
         return Err(cluster_source::no_file().fix(fix));
-    }
-    ensure_moment_is_same(args, own.as_ref(), session)?;
+    };
+    ensure_members_remain(&own.checked.spec, &args.without)?;
+    ensure_moment_is_same(args, Some(&own), session)?;
     let (backups, source) = match args.source.open(Purpose::Restore, session, output) {
         Ok(opened) => opened,
         Err(open_error) => return open_error.end(output),
     };
-    let spec = match (rebuilding, own) {
-        (Some(rebuilding), own) => {
-            match rebuild::run(args, rebuilding, own, (&backups, &source), session, output)? {
-                ControlFlow::Break(code) => return Ok(code),
-                ControlFlow::Continue(spec) => spec,
-            }
-        }
-        (None, Some(own)) => cluster_source::connect(own.checked.spec, session),
-        (None, None) => return Err(cluster_source::no_file()),
-    };
+    let spec = cluster_source::connect(own.checked.spec, session);
+    let inventory = collect_remains(&spec, &args.without, None, session)?;
+    replace_data(
+        args,
+        (spec, inventory),
+        (&backups, &source),
+        None,
+        session,
+        output,
+    )
+}
+
+/// Replaces the data with that of the backup. The plan repeats the `warning`.
+pub(super) fn replace_data(
+    args: &CommonArgs,
+    (spec, inventory): (Cluster, Inventory),
+    (backups, source): (&Backups, &Source),
+    warning: Option<String>,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
     let is_newest = backups.is_directory && args.source.moment.is_empty();
-    let request = request(args, spec, &source, is_newest)?;
+    let request = request(args, spec, source, is_newest)?;
     let may_raise_bump = args.bump_revision.is_none();
-    let mut restore = ClusterRestore::plan(request, may_raise_bump, &args.etcd, output)?;
-    restore.moment = moment::document(&source);
+    let mut restore = ClusterRestore::plan(request, inventory, may_raise_bump, &args.etcd, output)?;
+    restore.planned.plan.notes.extend(warning);
+    restore.moment = moment::document(source);
     restore.apply(args.change, session, output)
 }
 
 /// Refuses to continue an interrupted restore with a time such as `10 minutes ago`, which has moved on
 /// since, perhaps beyond the mistake.
-fn ensure_moment_is_same(
+pub(super) fn ensure_moment_is_same(
     args: &CommonArgs,
     own: Option<&ClusterFile>,
     session: &Session,
@@ -115,6 +125,7 @@ impl ClusterRestore {
     /// begin beyond those of an earlier restore.
     pub(in crate::cli) fn plan(
         mut request: ClusterRestoreRequest,
+        mut inventory: Inventory,
         may_raise_bump: bool,
         etcd: &EtcdArgs,
         output: &Output,
@@ -130,7 +141,7 @@ impl ClusterRestore {
             identity::ensure(&request.spec, hosts).map_err(suggest_without)?;
             let observed = observe(&request, snapshot, &access).await?;
             checking.done();
-            if let Some(unknown) = observed.unknown_left_out(&request) {
+            if let Some(unknown) = unknown_left_out(&request, &observed) {
                 return Err(unknown_member(unknown, &request, &observed));
             }
             Ok(observed)
@@ -143,7 +154,8 @@ impl ClusterRestore {
                 observe_snapshot(&request, watch)
             })?;
         }
-        let planned = plan(&request, &observed).map_err(refused)?;
+        inventory.restoring = Fact::Known(observed);
+        let planned = planner::plan(&request, &inventory).map_err(refused)?;
         // Use the members' own URLs, whatever endpoints were given: each member is verified.
         let members = planned.cluster.members.iter();
         access.endpoints = members.map(|member| member.client_url.clone()).collect();
@@ -205,7 +217,7 @@ impl ClusterRestore {
         session.run.succeeded();
         report.nodes = wait_for_nodes(request, &planned, timeout, output)?;
         output.emit(&report)?;
-        Ok(if report.nodes.silent.is_empty() {
+        Ok(if report.nodes.problems().next().is_none() {
             ExitCode::Done
         } else {
             ExitCode::Problems
@@ -225,25 +237,18 @@ fn wait_for_nodes(
     }
     let (names, first_revision) = (Some(&planned.nodes[..]), planned.cluster.first_revision);
     let waiting = output.progress("waiting for every node to renew its Lease");
+    let kubeconfig = request.kubeconfig.as_deref();
     let reported = block_on(wait_for_leases(
         &request.spec,
+        kubeconfig,
         names,
         first_revision,
         timeout,
     ))?;
-    match reported {
-        Ok(reported) => {
-            waiting.done();
-            Ok(reported)
-        }
-        // The restore may have used --kubeconfig, because no master has an admin.conf.
-        Err(error) => {
-            waiting.failed();
-            let why = etcd::observe_error(error).one_line();
-            output.warn(sanitize(&format!("the nodes are not checked: {why}")));
-            Ok(Reported::default())
-        }
+    if reported.unchecked.is_none() {
+        waiting.done();
     }
+    Ok(reported)
 }
 
 /// Suggests `--without` for a missing root: a permanently lost host can't be mounted.
@@ -262,7 +267,7 @@ fn suggest_without(mut refusal: Refusal) -> Refusal {
 fn unknown_member(
     unknown: &NodeName,
     request: &ClusterRestoreRequest,
-    observed: &Observed,
+    observed: &Restoring,
 ) -> CliError {
     let named = request.spec.etcd_members();
     let names = named.map(|member| member.name.to_string());
@@ -296,9 +301,9 @@ fn request(
 ) -> Result<ClusterRestoreRequest, CliError> {
     ensure_members_remain(&spec, &args.without)?;
     let kubeconfig = args.kubeconfig.as_deref().map(absolute).transpose()?;
-    Ok(ClusterRestoreRequest {
+    let request = planner::ClusterRestore {
+        spec: spec.spec.clone(),
         snapshot: absolute_location(&source.location)?,
-        opened: Some(source.file.clone()),
         backup: source.details(is_newest),
         from_other_cluster: args.from_other_cluster,
         without: args.without.clone(),
@@ -308,6 +313,10 @@ fn request(
         replace_running: args.replace_running,
         last_writes: None,
         wait_seconds: args.wait.as_secs(),
+    };
+    Ok(ClusterRestoreRequest {
+        request,
+        opened: Some(source.file.clone()),
         kubeconfig,
         backup_dir: backups(&args.state.dir()),
         spec,

@@ -5,9 +5,10 @@ use std::time::Duration;
 use etcdha_host::stat;
 use etcdha_model::{counted, shell_word};
 use etcdha_plan::{Action, Applied, Receipt, Step, StepRecord};
-use etcdha_planner::examine::v2_keys;
+use etcdha_planner::commands::restore::cluster::PlannedRestore;
+use etcdha_planner::findings::v2_keys;
 use etcdha_workflow::apply::rebuild::Reported;
-use etcdha_workflow::cluster::restore::{ClusterRestoreRequest, PlannedRestore};
+use etcdha_workflow::collect::restoring::ClusterRestoreRequest;
 use jiff::Timestamp;
 use serde::Serialize;
 

@@ -3,97 +3,63 @@
 use std::collections::BTreeSet;
 
 use etcdha_model::NodeName;
+use etcdha_plan::Receipt;
+use etcdha_planner::commands::restore::choice::Goal;
 use etcdha_planner::findings::lines;
-use etcdha_workflow::ObserveError;
-use etcdha_workflow::apply::rebuild::lost_files::{self, COMMAND, PlannedRepair};
+use etcdha_planner::loss::lost_files::{COMMAND, Losses, RepairScope};
+use etcdha_workflow::apply::rebuild::lost_files::{self, PlannedRepair};
 use etcdha_workflow::apply::verify;
 use serde::Serialize;
 
-use super::{CommonArgs, refused};
+use super::CommonArgs;
+use super::dispatch::Restore;
 use crate::cli::change::{
     Change, Changed, Detail, Scope, ensure_unlocked, events_of_phases, run_error,
 };
-use crate::cli::error::{CliError, Outcome};
+use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::selection::Purpose;
-use crate::cli::snapshot::source::{self, OpenError};
-use crate::cli::{apply, cluster_source, etcd};
+use crate::cli::{apply, etcd};
 
-/// Puts lost files back. Returns `None` if the data is to be restored instead: a flag says so, or no
-/// master that has its data lacks a file.
-pub(super) fn run(
-    args: &CommonArgs,
-    is_demanded: bool,
-    session: &Session,
-    output: &Output,
-) -> Result<Option<ExitCode>, CliError> {
-    let is_about_data =
-        !args.source.moment.is_empty() || args.bump_revision.is_some() || args.from_other_cluster;
-    if args.replace_running || is_about_data || !args.without.is_empty() {
-        return Ok(None);
-    }
-    let Some(file) = cluster_source::read(session)? else {
-        return if is_demanded {
-            Err(cluster_source::no_file())
-        } else {
-            Ok(None)
-        };
+/// Puts lost files back.
+pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
+    let (args, session, output) = (&restore.args.common, restore.session, restore.output);
+    let path = &restore.file.file.path;
+    let request = apply::request_for(restore.remaining(), path, &args.etcd, args.wait, session)?;
+    let is_own = |it: &&Receipt| it.plan.command == COMMAND;
+    let unfinished = session.run.unfinished().map(|it| &it.receipt);
+    let scope = RepairScope {
+        is_demanded: restore.intent.goal == Goal::Files,
+        unfinished: unfinished.filter(is_own).map(|it| &it.plan),
+        is_continued: request.is_continued,
     };
-    if !is_demanded && file.checked.spec.control_planes().next().is_none() {
-        return Ok(None);
-    }
-    let spec = cluster_source::connect(file.checked.spec, session);
-    let request = apply::request_for(spec, &file.path, &args.etcd, args.wait, session)?;
-    // Once the files are back, only the receipt keeps a repeated command from replacing the data.
-    // That holds also while a host has not yet released the lock of a run that was killed.
-    let unfinished = session.run.unfinished();
-    let is_ours = unfinished.map(|it| it.receipt.plan.command == COMMAND);
-    let is_restoring_data = is_ours == Some(false) && session.run.interrupted().is_some();
-    if !is_demanded && is_restoring_data {
-        return Ok(None);
-    }
-    let begun = unfinished.filter(|_| is_ours == Some(true));
-    let losses = lost_files::find(&request, is_demanded, begun.map(|it| &it.receipt.plan))?;
-    if !is_demanded && is_ours != Some(true) && !losses.are_certain() {
-        return Ok(None);
-    }
-    losses
-        .ensure_repairable(is_restoring_data)
-        .map_err(refused)?;
-    let (mut backup, mut saved_cluster) = (None, None);
-    // Without a key, no backup has files that could be used.
-    if args.source.has_location() || args.source.has_identity() {
-        let opened = args.source.open(Purpose::Snapshot, session, output);
-        let (backups, opened) = opened.map_err(OpenError::into_cli_error)?;
-        saved_cluster = opened
-            .record
-            .as_ref()
-            .and_then(|it| it.cluster.id.parse().ok());
-        backup = source::open_best_files(&backups, &opened, output)
-            .map_err(OpenError::into_cli_error)?;
-    }
+    let losses = Losses::of(&restore.inventory, scope)?;
+    losses.ensure_repairable(session.run.interrupted().is_some_and(|it| !is_own(&it)))?;
+    let files = if restore.backup.may_have_files() {
+        restore.backup.take_files()?
+    } else {
+        None
+    };
+    let record = files.as_ref().and_then(|it| it.source.record.as_ref());
+    let saved_cluster = record.and_then(|it| it.cluster.id.parse().ok());
     let scope = Scope::cluster(&request.spec);
     ensure_unlocked(&session.run, &scope, args.change)?;
-    let planned = lost_files::plan(request, losses, backup, saved_cluster);
-    let planned = planned.map_err(|error| match error {
-        ObserveError::Refused(mut refusal) => {
-            if !is_demanded {
-                refusal
-                    .fix
-                    .push_str("; to replace the data instead: --replace-running");
-            }
-            refused(refusal)
-        }
-        error => etcd::observe_error(error),
-    })?;
+    let files = files.map(|it| it.opened);
+    let planned = lost_files::plan(
+        request,
+        &restore.inventory,
+        losses,
+        &restore.file,
+        files,
+        saved_cluster,
+    );
+    let planned = planned.map_err(etcd::observe_error)?;
     block_on(Box::pin(apply_and_report(
         planned, scope, args, session, output,
     )))?
-    .map(Some)
 }
 
 async fn apply_and_report(

@@ -1,9 +1,12 @@
 //! `etcdha restore` for a cluster, and `etcdha snapshot restore` for one member.
 
+mod backup;
 mod cluster;
 mod cluster_report;
+mod dispatch;
 mod lost_files;
 mod rebuild;
+mod remains;
 mod report;
 mod request;
 
@@ -11,19 +14,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Args};
-use etcdha_model::{EtcdVersion, NodeName, PeerUrl};
+use etcdha_inventory::restoring::MemberTarget;
+use etcdha_model::{EtcdVersion, NodeName, PeerUrl, SnapshotLocation};
 use etcdha_plan::Context;
-use etcdha_workflow::snapshot::restore::{
-    ObserveError, Observed, RestoreRequest, is_done, observe, plan, restore_step,
-};
+use etcdha_planner::commands::restore::member::{plan, restore_step};
+use etcdha_workflow::snapshot::restore::{ObserveError, RestoreRequest, is_done, observe};
 
 pub(in crate::cli) use self::cluster::{ClusterRestore, ensure_members_remain};
+pub(in crate::cli) use self::dispatch::restore_cluster;
+pub(in crate::cli) use self::remains::collect_remains;
 use self::report::RestoreReport;
 use self::request::absolute_location;
 use super::refused;
 use super::save::file_error;
 use super::selection::Purpose;
 use super::source::SourceArgs;
+use super::store_args::read_location_parser;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
@@ -209,24 +215,20 @@ fn hide_flags_for_clusters(flag: Arg) -> Arg {
     }
 }
 
-/// Restore the cluster from a backup, even if all masters are lost
+/// Bring the cluster back after a loss, with the repair that loses least
 ///
-/// Without FILE it takes the latest moment of the backups that the cluster file declares, or of those
-/// on the hosts. Its plan begins with whose data that is, and with what will be lost.
+/// It reads every host first. If masters have lost files such as certificates or manifests, but not
+/// their data, it only puts those files back. If etcd has lost its quorum, it recovers the writes
+/// that are left on the disks, as `etcdha recover` does. Only if the backup has more does it restore
+/// that. If all masters are bare hosts, it rebuilds them from the files in the backup, and the workers
+/// keep their pods. The backup also has the cluster file, if you have none.
 ///
-/// Writes the new data beside the old on every host, stops the apiservers and etcd, and swaps the
-/// data. Then it starts etcd, compares each member with the snapshot, and starts the apiservers one
-/// at a time. Until all members have been compared, any failure puts everything back. The old data
-/// is kept. If the command is interrupted, run it again.
+/// Without FILE it takes the backups that the cluster file declares, or those on the hosts. To go back
+/// to a certain state instead, name a snapshot or a moment. Everything that was written after it is
+/// then lost. The plan begins with whose data that is, and with what will be lost.
 ///
-/// If all masters are bare hosts, it rebuilds them from the files that were saved with the snapshot,
-/// and the workers keep their pods. It then also brings back the cluster file, if you have none.
-///
-/// If masters have lost files such as certificates or manifests, but not their data, it only puts
-/// those files back, from another master or from the backup.
-///
-/// Otherwise, everything that was written after the backup is lost. If a member's disk is left,
-/// `etcdha recover` may lose nothing.
+/// The new data is written beside the old, which is kept. Until all members have been compared with
+/// the snapshot, any failure puts everything back. If the command is interrupted, run it again.
 ///
 /// Examples:
 ///   $ etcdha restore --identity backup.key
@@ -252,26 +254,17 @@ pub(in crate::cli) struct RestoreClusterArgs {
     )]
     files_only: bool,
 
+    /// Take the CAs, keys and manifests from this backup, and only the data from FILE
+    #[arg(long, value_name = "BACKUP", value_parser = read_location_parser(), help_heading = "Behaviour")]
+    files_from: Option<SnapshotLocation>,
+
     #[command(flatten)]
     rebuild: rebuild::RebuildArgs,
 }
 
-pub(in crate::cli) fn restore_cluster(
-    args: &RestoreClusterArgs,
-    session: &Session,
-    output: &Output,
-) -> Outcome {
-    if !args.rebuild.names_hosts()
-        && let Some(code) = lost_files::run(&args.common, args.files_only, session, output)?
-    {
-        return Ok(code);
-    }
-    cluster::run(&args.common, Some(&args.rebuild), session, output)
-}
-
 pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
     if args.cluster {
-        return cluster::run(&args.common, None, session, output);
+        return cluster::run_former_spelling(&args.common, session, output);
     }
     let mut request = args.request(session, output)?;
     let source = match args.common.source.open(Purpose::Snapshot, session, output) {
@@ -313,7 +306,10 @@ pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Out
 }
 
 /// Reads the snapshot and inspects the directories, showing progress.
-fn observe_with_progress(request: &RestoreRequest, output: &Output) -> Result<Observed, CliError> {
+fn observe_with_progress(
+    request: &RestoreRequest,
+    output: &Output,
+) -> Result<MemberTarget, CliError> {
     read_with_progress(&request.snapshot, output, |watch| observe(request, watch))
 }
 

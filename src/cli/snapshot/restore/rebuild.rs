@@ -1,27 +1,26 @@
 //! `etcdha restore` for a cluster that has lost all its masters.
 
-use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt;
-
 use clap::Args;
-use etcdha_model::{MemberState, counted, hex};
+use etcdha_model::counted;
+use etcdha_planner::commands::restore::rebuild::Lost;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
-use etcdha_workflow::apply::rebuild::{
-    self, Lost, NewHost, PlannedRebuild, RebuildFile, RebuildRequest, Reported,
-};
-use etcdha_workflow::config::file::ClusterFile;
+use etcdha_workflow::apply::rebuild::{self, NewHost, PlannedRebuild, RebuildRequest, Reported};
 use etcdha_workflow::snapshot::source::Source;
-use etcdha_workflow::{Cluster, ObserveError, apply};
+use etcdha_workflow::{ObserveError, apply};
 use serde::Serialize;
 
+use super::backup::Files;
+use super::dispatch::Restore;
 use super::request::absolute_location;
 use super::{CommonArgs, refused};
+use crate::cli::apply::request_for;
 use crate::cli::change::{
     Change, Changed, Detail, Scope, ensure_unlocked, events_of_phases, is_reviewed, run_error,
 };
 use crate::cli::cluster_args::MemberFlag;
-use crate::cli::error::{CliError, Outcome};
+use crate::cli::error::Outcome;
+use crate::cli::etcd;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::ProgramArgs;
 use crate::cli::output::json::v1;
@@ -29,11 +28,8 @@ use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::packages::PackagesArgs;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::backups::Backups;
 use crate::cli::snapshot::moment;
-use crate::cli::snapshot::source;
 use crate::cli::status::print_control_plane;
-use crate::cli::{cluster_source, etcd};
 
 /// The flags that only a rebuild has.
 #[derive(Args, Debug)]
@@ -58,55 +54,27 @@ impl RebuildArgs {
     pub(super) fn names_hosts(&self) -> bool {
         !self.member.is_empty()
     }
+
+    pub(super) fn new_hosts(&self) -> Vec<NewHost> {
+        let new_host = |flag: &MemberFlag| NewHost {
+            name: flag.name.clone(),
+            address: flag.address,
+            extra_addresses: flag.extra_addresses.clone(),
+        };
+        self.member.iter().map(new_host).collect()
+    }
 }
 
-/// Rebuilds the cluster if its hosts are bare. Otherwise it returns the cluster, for an ordinary
-/// restore.
+/// Rebuilds the cluster on bare hosts. The plan repeats the `warning`.
 pub(super) fn run(
-    args: &CommonArgs,
-    rebuilding: &RebuildArgs,
-    own: Option<ClusterFile>,
-    (backups, source): (&Backups, &Source),
-    session: &Session,
-    output: &Output,
-) -> Result<ControlFlow<ExitCode, Cluster>, CliError> {
-    let open_files = || {
-        source::open_best_files(backups, source, output).map_err(source::OpenError::into_cli_error)
-    };
-    // An ordinary restore must work even if the files beside the snapshot are damaged.
-    let mut backup = if own.is_none() { open_files()? } else { None };
-    let hosts: Vec<_> = rebuilding.member.iter().map(new_host).collect();
-    let file = RebuildFile::choose(own, backup.as_ref(), &hosts);
-    let file = file.map_err(cluster_source::file_error)?;
-    let file =
-        file.ok_or_else(|| cluster_source::no_file().detail("the backup has none either"))?;
-    let declared = cluster_source::connect(file.file.checked.spec.clone(), session);
-    let spec = without_lost(&declared, args);
-    let mut request =
-        crate::cli::apply::request_for(spec, &file.file.path, &args.etcd, args.wait, session)?;
-    let lost = match rebuild::find(&request.spec, &request.add.backup_dir) {
-        // Nobody should move data away for a rebuild that this snapshot does not allow.
-        Err(ObserveError::Refused(_)) if open_files()?.is_none() => None,
-        found => found.map_err(etcd::observe_error)?,
-    };
-    let Some(lost) = lost.filter(|lost| is_wanted(lost, args, source, session)) else {
-        if hosts.is_empty() {
-            return Ok(ControlFlow::Continue(declared));
-        }
-        rebuild::ensure_reachable(&request.spec).map_err(CliError::refusal)?;
-        let error =
-            CliError::usage("--member names a host that has a control plane or etcd's data");
-        return Err(error.fix("run kubeadm reset there, or leave --member out"));
-    };
-    if backup.is_none() {
-        backup = open_files()?;
-    }
-    let has_masters = request.spec.control_planes().next().is_some();
-    if backup.is_none() && (lost.keeps_masters() || !has_masters) && hosts.is_empty() {
-        // An ordinary restore says how to set the members up by hand.
-        return Ok(ControlFlow::Continue(declared));
-    }
-    let backup = backup.ok_or_else(|| CliError::refusal(rebuild::no_files()))?;
+    restore: Restore<'_>,
+    lost: Lost,
+    (source, files): (&Source, Files),
+    warning: Option<String>,
+) -> Outcome {
+    let (args, rebuilding) = (&restore.args.common, &restore.args.rebuild);
+    let (session, output, path) = (restore.session, restore.output, &restore.file.file.path);
+    let mut request = request_for(restore.remaining(), path, &args.etcd, args.wait, session)?;
     request.packages = rebuilding.packages.open(output)?;
     request.add.program = rebuilding.program.open()?;
     request
@@ -117,61 +85,20 @@ pub(super) fn run(
     request.add.allow_two = true;
     let request = RebuildRequest {
         apply: request,
-        file,
+        file: restore.file,
         lost,
         snapshot: absolute_location(&source.location)?,
         opened: source.file.clone(),
         details: source.details(false),
-        backup,
+        backup: files.opened,
+        has_other_files: files.are_of_other_snapshot,
+        warning,
         skip_hash_check: args.skip_hash_check,
         allow_newer: args.allow_newer,
     };
-    let code = block_on(Box::pin(plan_and_apply(
+    block_on(Box::pin(plan_and_apply(
         request, source, args, session, output,
-    )))??;
-    Ok(ControlFlow::Break(code))
-}
-
-fn new_host(flag: &MemberFlag) -> NewHost {
-    NewHost {
-        name: flag.name.clone(),
-        address: flag.address,
-        extra_addresses: flag.extra_addresses.clone(),
-    }
-}
-
-/// Returns the cluster in which the members of `--without` are absent, and are never logged in to.
-fn without_lost(declared: &Cluster, args: &CommonArgs) -> Cluster {
-    let mut spec = declared.clone();
-    let lost = spec
-        .members
-        .extract_if(.., |it| args.without.contains(&it.name));
-    let mut lost: Vec<_> = lost.collect();
-    for member in &mut lost {
-        (member.state, member.ssh, member.root) = (Some(MemberState::Absent), None, None);
-    }
-    spec.absent.append(&mut lost);
-    spec
-}
-
-/// A cluster that has been rebuilt is an ordinary one, unless the same command is repeated.
-fn is_wanted(lost: &Lost, args: &CommonArgs, source: &Source, session: &Session) -> bool {
-    let Some(rebuilt_from) = lost.rebuilt_from() else {
-        return true;
-    };
-    let interrupted = session.run.interrupted();
-    if let Some(receipt) = interrupted {
-        return receipt.plan.command == rebuild::COMMAND;
-    }
-    !args.replace_running && stated_digest(source).as_deref() == Some(rebuilt_from)
-}
-
-/// Returns the SHA-256 at the end of a snapshot.
-fn stated_digest(source: &Source) -> Option<String> {
-    let mut digest = [0; 32];
-    let start = source.file.metadata().ok()?.len().checked_sub(32)?;
-    source.file.read_exact_at(&mut digest, start).ok()?;
-    Some(hex(&digest))
+    )))?
 }
 
 async fn plan_and_apply(
@@ -231,8 +158,10 @@ async fn plan_and_apply(
     if spec.control_planes().next().is_some() {
         let access = etcd::access(&args.etcd, Some(&spec))?;
         let waiting = output.progress("waiting for every node to renew its Lease");
-        let nodes = rebuild::wait_for_leases(&spec, None, first_revision, access.timeout).await;
-        report.nodes = Some(nodes.map_err(etcd::observe_error)?);
+        let kubeconfig = args.kubeconfig.as_deref();
+        report.nodes = Some(
+            rebuild::wait_for_leases(&spec, kubeconfig, None, first_revision, access.timeout).await,
+        );
         waiting.done();
         let status = Box::pin(apply::verify(&spec, &access, &session.run, true)).await;
         report.control_plane = status
@@ -304,7 +233,7 @@ impl Report for RebuildReport {
                 format!("The masters of cluster {name} are rebuilt, and etcd has kept its data.")
             }
         });
-        if let Some(nodes) = &self.nodes {
+        if let Some(nodes) = self.nodes.as_ref().filter(|it| it.unchecked.is_none()) {
             let all = counted(nodes.renewed + nodes.silent.len(), "node");
             page.line(format!(
                 "The kubelet reports to it on {} of {all}.",

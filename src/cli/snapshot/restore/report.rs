@@ -1,7 +1,9 @@
 //! The report of a single-member restore.
 
+use etcdha_inventory::restoring::MemberTarget;
 use etcdha_plan::{Applied, Outcome, RestoreDataDir};
-use etcdha_workflow::snapshot::restore::{Observed, RestoreRequest, ids};
+use etcdha_planner::commands::restore::member::ids;
+use etcdha_workflow::snapshot::restore::RestoreRequest;
 use serde::Serialize;
 
 use crate::cli::error::CliError;
@@ -18,7 +20,7 @@ pub(super) struct RestoreReport {
 impl RestoreReport {
     pub(super) fn new(
         params: &RestoreDataDir,
-        observed: &Observed,
+        observed: &MemberTarget,
         request: &RestoreRequest,
     ) -> Result<Self, CliError> {
         let ids = ids(params)?;

@@ -2,12 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_inventory::supervisor::MemberSupervisor;
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, SnapshotLocation, Topology};
 use etcdha_plan::InitialPeer;
-use etcdha_workflow::cluster::restore::{MemberSupervisor, supervisor_of};
+use etcdha_planner::commands::restore::member::{MemberRestore, RequestedOwner};
+use etcdha_workflow::collect::restoring::supervisor_of;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
-use etcdha_workflow::snapshot::restore::{RequestedOwner, RestoreRequest};
+use etcdha_workflow::snapshot::restore::RestoreRequest;
 
 use super::RestoreArgs;
 use crate::cli::change::backups;
@@ -107,11 +109,11 @@ impl RestoreArgs {
             );
         }
         let node = spec.as_ref().zip(member).map(|(spec, it)| spec.node(it));
-        Ok(RestoreRequest {
+        let node = node.unwrap_or_else(operator_node);
+        let request = MemberRestore {
             // The caller knows it when it has opened the backup.
             snapshot: PathBuf::new(),
-            opened: None,
-            node: node.unwrap_or_else(operator_node),
+            node: node.name.clone(),
             member: name,
             members,
             token: self.initial_cluster_token.clone(),
@@ -122,6 +124,11 @@ impl RestoreArgs {
             version: self.etcd_version.clone().or(version),
             allow_newer: self.common.allow_newer,
             owner: self.owner(member.and(spec.as_deref()))?,
+        };
+        Ok(RestoreRequest {
+            opened: None,
+            node,
+            request,
         })
     }
 

@@ -14,6 +14,7 @@ use self::evaluate::{Facts, RUNS_IN_SILENCE, Remedy, evaluate};
 use super::advice::for_lost_master;
 use crate::Request;
 use crate::findings::{Danger, Finding, FindingId, Fix};
+use crate::loss::diagnosis::{Repair, least_loss};
 
 /// Why a member does not answer, and what to do.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,8 +53,26 @@ impl fmt::Display for Diagnosis {
     }
 }
 
-/// The last resort for a cluster without a quorum.
-const RECOVER: &str = "if no majority of the members comes back: etcdha recover rescued.db";
+/// Returns the repair for a cluster without a quorum in which no member only has to be started.
+fn last_resort(inventory: &Inventory) -> Option<Fix> {
+    // The members that reject this client may well have a quorum.
+    if inventory
+        .etcd
+        .failure()
+        .and_then(Rejection::in_message)
+        .is_some()
+    {
+        return None;
+    }
+    let repair = match least_loss(inventory) {
+        // The log of a member shows that it can't start, and a recovery reads even a damaged disk.
+        Ok(Repair::Nothing | Repair::Replace(_) | Repair::Start(_)) | Err(_) => Repair::Recover {
+            without: Vec::new(),
+        },
+        Ok(repair) => repair,
+    };
+    repair.advice(inventory.declared.as_ref()?)
+}
 
 /// Diagnoses all members, if none of them has given a member list.
 pub fn diagnose_outage(inventory: &Inventory) -> Vec<Diagnosis> {
@@ -63,13 +82,7 @@ pub fn diagnose_outage(inventory: &Inventory) -> Vec<Diagnosis> {
     }
     let mut found = diagnose(inventory, etcd_members(inventory), false);
     if rejection.is_some() {
-        // The members that reject this client may well have a quorum.
         found.retain(Diagnosis::may_explain_rejection);
-        for diagnosis in &mut found {
-            diagnosis
-                .fix
-                .take_if(|fix| fix.action.as_deref() == Some(RECOVER));
-        }
     }
     found
 }
@@ -123,7 +136,7 @@ pub(super) fn diagnose<'m>(
                     new: node.clone(),
                 }))
             }),
-            Remedy::Rebuild => is_last_resort.then(|| Fix::action(RECOVER)),
+            Remedy::Rebuild => last_resort(inventory).filter(|_| is_last_resort),
             Remedy::Unknown => None,
         };
         Diagnosis { node, cause, fix }

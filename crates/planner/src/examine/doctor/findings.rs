@@ -3,6 +3,7 @@
 use crate::examine::release_notes::change_of_release;
 use std::collections::BTreeMap;
 
+use etcdha_inventory::HostFacts;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Certificates, Inventory, JobRun, UnfinishedRun};
 use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Severity, bytes, counted, shell_word};
@@ -14,8 +15,9 @@ use super::Examination;
 use crate::Request;
 use crate::examine::overview::Overview;
 use crate::examine::status::ClusterStatus;
-use crate::examine::{advice, schedules, v2_keys};
+use crate::examine::{advice, schedules};
 use crate::findings::Danger::{Critical, Notice, Warning};
+use crate::findings::v2_keys;
 use crate::findings::{Finding, FindingId, Fix};
 use crate::request::{CertificateRequest, RemoveRequest, RotateOptions};
 
@@ -275,8 +277,19 @@ impl Examination {
 
     pub(super) fn add_schedules(&mut self, inventory: &Inventory) {
         let found = schedules::Findings::of(inventory);
+        let mut servers = inventory
+            .declared
+            .iter()
+            .flat_map(ClusterSpec::all_but_workers)
+            .peekable();
+        let was_any_seen = servers.peek().is_none()
+            || servers.any(|member| {
+                inventory
+                    .host(&member.name)
+                    .is_some_and(HostFacts::is_reached)
+            });
         // This is only a notice, because another tool may take the snapshots.
-        if found.schedules.is_empty() && found.problems.is_empty() {
+        if was_any_seen && found.schedules.is_empty() && found.problems.is_empty() {
             let is_declared = inventory
                 .declared
                 .as_ref()

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use etcdha_inventory::KubeletNames;
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport, Rule};
 use etcdha_inventory::{Access, Certificates, EtcdSetup, Fact, HostFacts, Inventory};
-use etcdha_manifest::etcd_declared::DEFAULT_QUOTA;
+use etcdha_manifest::etcd_declared::{QUOTA_FLAG, quota_in_effect};
 use etcdha_model::{ClusterSpec, MemberSpec, Role, Severity, shell_word, some_of};
 use jiff::SignedDuration;
 
@@ -14,11 +14,7 @@ use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::{Finding, FindingId};
 
 fn quota(setup: &EtcdSetup) -> Option<u64> {
-    match setup.value("quota-backend-bytes") {
-        _ if setup.settings.is_empty() => None,
-        None | Some("0") => Some(DEFAULT_QUOTA),
-        Some(text) => text.parse().ok(),
-    }
+    quota_in_effect(setup.value(QUOTA_FLAG)).filter(|_| !setup.settings.is_empty())
 }
 
 fn renamed_kubelet(host: &HostFacts) -> Option<Finding> {

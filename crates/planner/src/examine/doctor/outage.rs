@@ -7,7 +7,8 @@ use etcdha_pki::check::Rule;
 use super::Examination;
 use crate::examine::diagnose::{are_all_bare, diagnose_outage};
 use crate::examine::pods;
-use crate::findings::{Danger, Finding, FindingId};
+use crate::findings::{Danger, Finding, FindingId, Fix};
+use crate::loss::diagnosis::{Repair, least_loss, restore_command};
 
 impl Examination {
     pub(super) fn add_outage(&mut self, inventory: &Inventory) {
@@ -16,7 +17,14 @@ impl Examination {
             let message = "no host has etcd's data or the files that start it, as before the \
                            cluster is created, or after kubeadm reset or a new installation";
             let finding = Finding::new(FindingId::EtcdNotSetUp, message);
-            self.add(finding.with_fix_if("to create an empty cluster", "etcdha apply"));
+            let restore = inventory
+                .declared
+                .as_ref()
+                .map(restore_command)
+                .unwrap_or_default();
+            self.add(finding.with_fix(format!(
+                "to get the cluster back from its backup: {restore}; to create an empty cluster: etcdha apply"
+            )));
             // Issuing certificates would not help, and a new CA is the last thing that somebody
             // who wants the old cluster back should make.
             let missing_file = FindingId::CertificateRule(Rule::MissingFile);
@@ -28,7 +36,10 @@ impl Examination {
         self.findings.extend(pods::findings(inventory));
         let error = inventory.etcd.failure().unwrap_or("etcd was not asked");
         let Some(rejection) = Rejection::in_message(error) else {
-            return self.add(Finding::new(FindingId::EtcdUnreachable, error));
+            return self.add(Finding {
+                fix: advice_for_lost_hosts(inventory),
+                ..Finding::new(FindingId::EtcdUnreachable, error)
+            });
         };
         // Other clients may have the same trouble with certificates, but have their own user.
         let id = if rejection.is_about_user() {
@@ -39,4 +50,14 @@ impl Examination {
         let message = format!("not checked: {} ({error})", rejection.cause());
         self.add(Finding::new(id, message).with_fix(rejection.fix()));
     }
+}
+
+/// A host that can't be reached has no diagnosis, and one without files has none either.
+fn advice_for_lost_hosts(inventory: &Inventory) -> Option<Fix> {
+    let repair = least_loss(inventory)
+        .ok()
+        .filter(|_| !inventory.has_unfinished_run())?;
+    let spec = inventory.declared.as_ref()?;
+    let is_about_hosts = matches!(repair, Repair::ReachHosts(_) | Repair::UseMovedData { .. });
+    repair.advice(spec).filter(|_| is_about_hosts)
 }

@@ -4,17 +4,20 @@ use std::path::PathBuf;
 
 use etcdha_clients::etcd::connect_all;
 use etcdha_host::node::Account;
+use etcdha_host::stat;
 use etcdha_inventory::nodes::EtcdHost;
+use etcdha_inventory::remains::RebuildMarker;
+use etcdha_inventory::restoring::{MemberTarget, ObservedSnapshot};
+use etcdha_manifest::etcd_declared::{QUOTA_FLAG, declared_settings};
 use etcdha_model::{ClusterId, MemberSpec, RefusalId, Topology};
 use etcdha_plan::{InitialPeer, MARK, OwnerIds, RestoreMark, Step};
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
+use etcdha_planner::commands::restore::member::{self as restore, MemberRestore, RequestedOwner};
+use etcdha_planner::loss::data::ensure_fits_quota;
 use jiff::Timestamp;
 
-use super::progress::{self, Marker, cluster_of};
-use super::{RebuildRequest, etcd_hosts};
-use crate::snapshot::restore::{
-    self, Observed, ObservedSnapshot, RequestedOwner, RestoreRequest, observe_dir, owner, self_ids,
-};
+use super::{RebuildRequest, etcd_hosts, progress};
+use crate::snapshot::restore::{RestoreRequest, observe_dir, owner, reserve_space, writer_on};
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The least distance between the snapshot's revision and the first new one, as etcd recommends.
@@ -63,6 +66,24 @@ pub(super) async fn kept_revision(
     Err(Refusal::new(RefusalId::DataDirOccupied, what, fix).into())
 }
 
+/// Checks the quota of the cluster file, or else that of the lost master's member.
+pub(super) fn ensure_fits(
+    spec: &Cluster,
+    snapshot: &ObservedSnapshot,
+    old_master: Option<&OldMaster>,
+) -> Result<(), Refusal> {
+    let declared = declared_settings(&spec.etcd);
+    let carried = old_master.and_then(|old| old.etcd.as_ref()?.value(QUOTA_FLAG));
+    let value = declared.get(QUOTA_FLAG).map(String::as_str).or(carried);
+    let (size, place) = (
+        snapshot.summary.used_bytes,
+        "etcd.quotaBackendBytes in the cluster file",
+    );
+    members(spec)
+        .into_iter()
+        .try_for_each(|member| ensure_fits_quota(&member.name, size, value, place))
+}
+
 /// The members that get the snapshot. The other masters join the first one later.
 pub(super) fn members(spec: &Cluster) -> Vec<&MemberSpec> {
     let count = match spec.topology {
@@ -85,9 +106,9 @@ pub(super) fn plan(
         let node = &single.node;
         let mut data_dir = observe_dir(node, &single.data_dir)?;
         let snapshot = Ok(snapshot.clone());
-        data_dir.reserve_space_for(&node.host, &snapshot);
+        reserve_space(&mut data_dir, &node.host, &snapshot);
         let wal_dir = single.wal_dir.as_deref();
-        let observed = Observed {
+        let observed = MemberTarget {
             snapshot,
             owner: match etcd_hosts::account_on(external, member) {
                 Some(Account { uid, gid }) => Ok(OwnerIds { uid, gid }),
@@ -95,7 +116,7 @@ pub(super) fn plan(
             },
             wal_dir: wal_dir.map(|path| observe_dir(node, path)).transpose()?,
             data_dir,
-            self_ids: self_ids(),
+            writer: writer_on(&node.host),
         };
         let step = restore::restore_step(&single, &observed)?;
         let ids = restore::ids(&step).map_err(|error| {
@@ -103,7 +124,13 @@ pub(super) fn plan(
             Refusal::new(RefusalId::HostsShareRoot, error.to_string(), fix)
         })?;
         cluster_id = Some(ids.cluster);
-        if cluster_of(&node.data_dir(&single.data_dir)?) != cluster_id {
+        let log = single.wal_dir.clone();
+        let log = log.unwrap_or_else(|| single.data_dir.join("member/wal"));
+        let is_written = node
+            .log_identity(&log)?
+            .is_some_and(|(_, id)| id == ids.cluster)
+            && stat::exists(node.path(single.data_dir.join("member")))?;
+        if !is_written {
             let planned = restore::plan(&single, &observed)?.steps;
             steps.extend(planned.into_iter().map(Step::independent));
         }
@@ -123,10 +150,11 @@ fn single_member(
         peer_urls: vec![spec.peer_url(member)],
     };
     let wal_dir = spec.etcd.extra_args.iter().find(|it| it.name == "wal-dir");
-    RestoreRequest {
+    let node = spec.node(member);
+    let opened = Some(request.opened.clone());
+    let request = MemberRestore {
         snapshot: request.snapshot.clone(),
-        opened: Some(request.opened.clone()),
-        node: spec.node(member),
+        node: node.name.clone(),
         member: member.etcd_name().to_owned(),
         members: members(spec).into_iter().map(peer).collect(),
         token: None,
@@ -143,11 +171,19 @@ fn single_member(
                 group: None,
             },
         },
+    };
+    RestoreRequest {
+        opened,
+        node,
+        request,
     }
 }
 
 /// Leaves the mark from which a later, ordinary restore learns how far to raise the revision.
-pub(super) fn marks(request: &RebuildRequest, marker: &Marker) -> Result<Vec<Step>, ObserveError> {
+pub(super) fn marks(
+    request: &RebuildRequest,
+    marker: &RebuildMarker,
+) -> Result<Vec<Step>, ObserveError> {
     let (spec, mut steps) = (&request.apply.spec, Vec::new());
     let Some(cluster_id) = marker.cluster_id else {
         return Ok(steps);

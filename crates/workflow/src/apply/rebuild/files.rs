@@ -6,16 +6,20 @@ use etcdha_formats::snapshot::saved_files::{FilePurpose, Missing, Origin};
 use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_model::{MemberSpec, RefusalId, counted, file_text, some_of};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::{Action, FileToPut, PutFiles, Step};
+use etcdha_planner::commands::restore::rebuild::ensure_files_suit_data;
 
 use super::incomplete;
 use crate::apply::declare::ca_of;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::hosts::files::operator_node;
 use crate::hosts::pod_files::is_foreign_manifest;
-use crate::snapshot::files::{OpenedFiles, is_signers_file, unusable_keys};
+use crate::snapshot::files::{
+    KUBERNETES_SIGNER, OpenedFiles, is_signers_file, signers_in, unusable_keys,
+};
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Refuses a backup that lacks something. `encryption_keys` are those that its values name.
@@ -62,6 +66,18 @@ pub(super) fn ensure_complete(
         refusal = Refusal::new(refusal.id, refusal.what, fix);
     }
     Err(refusal.into())
+}
+
+/// Compares files that were saved with another snapshot with the CA that this one's data names.
+pub(super) fn ensure_same_ca(
+    backup: &OpenedFiles,
+    snapshot: &ObservedSnapshot,
+) -> Result<(), Refusal> {
+    let in_data = snapshot.summary.origin.kubernetes_cas.iter();
+    let in_data = in_data
+        .flat_map(|text| signers_in(text.as_bytes()))
+        .collect();
+    ensure_files_suit_data(&in_data, backup.saved.trust().get(KUBERNETES_SIGNER))
 }
 
 /// Returns true if etcd's CA belongs on the operator's machine, and not on a host.

@@ -3,14 +3,16 @@
 //! kubeadm's own configuration is in the snapshot, but it may be encrypted there, and it lacks what
 //! was edited by hand. So the saved manifests are the model, as a running master's are for `apply`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use etcdha_formats::snapshot::saved_files::{Origin, SavedHost};
+use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin, SavedHost};
 use etcdha_host::stat;
 use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::nodes::EtcdHost;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi, KubeletConfiguration, UserConfig};
+use etcdha_model::systemd::variables;
 use etcdha_model::{ClusterSpec, EtcdVersion, KubernetesVersion, MemberSpec, file_text};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::{Action, InitFiles, InitPart, KubeadmInit, KubeadmJoin, Plan, Step, Transient};
@@ -23,7 +25,8 @@ use crate::apply::inputs::unusable_config;
 use crate::apply::{ApplyRequest, check_hosts, newcomers, preflight, stage};
 use crate::hosts::pod_files::certificates_dir;
 use crate::snapshot::files::{
-    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG, OpenedFiles,
+    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_EXTRA_FLAGS, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG,
+    OpenedFiles,
 };
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -55,12 +58,15 @@ pub(super) fn model<'a>(
         .unwrap_or_default();
     let addresses = names.ip.iter().map(ToString::to_string);
     let kubelet = |path| KubeletConfiguration::parse(&text(path)?).ok();
-    let flags = text(KUBELET_FLAGS).unwrap_or_default();
-    let flags = flags
-        .split_once("KUBELET_KUBEADM_ARGS=")
-        .unwrap_or_default()
-        .1;
-    let flags = flag_values(flags.trim().trim_matches('"').split_whitespace());
+    let files = [KUBELET_FLAGS].into_iter().chain(KUBELET_EXTRA_FLAGS);
+    let variables = BTreeMap::from_iter(files.filter_map(text).flat_map(|it| variables(&it)));
+    let flags = ["KUBELET_KUBEADM_ARGS", "KUBELET_EXTRA_ARGS"].map(|name| variables.get(name));
+    let flags = flag_values(
+        flags
+            .into_iter()
+            .flatten()
+            .flat_map(|it| it.split_whitespace()),
+    );
     let socket = |path| Some(kubelet(path)?.text("containerRuntimeEndpoint")?.to_owned());
     let by_flag = || flags.get("container-runtime-endpoint")?.last().cloned();
     Ok(OldMaster {
@@ -105,7 +111,17 @@ pub(super) fn observe(
     let installed = own
         .map(|it| check_hosts::versions(request, it))
         .transpose()?;
-    let (config, api) = configure(spec, first, old, installed.unwrap_or_default())?;
+    let mut lacking = Vec::new();
+    for path in old.kubelet_paths() {
+        let is_restored = backup
+            .of(Origin::Master)
+            .any(|it| it.path == Path::new(path) && it.purpose != FilePurpose::Model);
+        if !is_restored && !stat::exists(node.path(path))? {
+            lacking.push(path);
+        }
+    }
+    let adapted = old.without_paths(first, &lacking)?;
+    let (config, api) = configure(spec, first, &adapted, installed.unwrap_or_default())?;
     let facts = expected_facts(spec, first, nodes, &config, api)?;
     ensure_nodes_trust_backup(&facts)?;
     check_nodes(&facts)?;

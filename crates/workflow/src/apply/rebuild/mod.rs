@@ -2,8 +2,7 @@
 //!
 //! It is the creation of a cluster with three differences: the CAs and keys come from the backup,
 //! etcd starts on the snapshot, and kubeadm leaves the objects in it alone. Once the first master
-//! serves, `apply` does the rest. `progress.rs` decides whether a rebuild is due, `phase.rs` has the
-//! order, and each other file plans one part.
+//! serves, `apply` does the rest. `phase.rs` has the order, and each other file plans one part.
 
 mod cluster_file;
 mod data;
@@ -27,6 +26,8 @@ pub use cluster_file::{NewHost, RebuildFile};
 use etcdha_formats::snapshot::is_in_future;
 use etcdha_host::stat;
 use etcdha_inventory::nodes::EtcdHost;
+use etcdha_inventory::remains::RebuildMarker;
+use etcdha_inventory::restoring::{BackupDetails, ObservedSnapshot};
 use etcdha_model::{MemberSpec, RefusalId, Topology, counted, some_of};
 use etcdha_plan::{DataReplacement, Events, Plan, Step};
 use etcdha_planner::commands::apply::create::check_etcd;
@@ -35,11 +36,10 @@ use etcdha_planner::commands::apply::hosts;
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
 use etcdha_planner::commands::apply::preflight::topology_differs;
 use etcdha_planner::commands::apply::still_used::Servers;
+use etcdha_planner::commands::restore::rebuild::{COMMAND, Lost};
 use jiff::Timestamp;
 pub use nodes::{Reported, wait_for_leases};
 use phase::Phase;
-use progress::Marker;
-pub use progress::{Lost, find};
 
 use super::create::observe::Bare;
 use super::create::outline;
@@ -52,12 +52,8 @@ use crate::member::phases::MemberChange;
 use crate::run::phases::{Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
 use crate::snapshot::files::{OpenedFiles, service_account_warning};
-use crate::snapshot::restore::{self, ObservedSnapshot};
-use crate::snapshot::source::BackupDetails;
+use crate::snapshot::restore;
 use crate::{Cluster, ObserveError, Refusal};
-
-/// The `command` of a rebuild's plan, by which an interrupted one is recognized.
-pub const COMMAND: &str = "restore";
 
 /// The parameters of a rebuild.
 pub struct RebuildRequest {
@@ -72,6 +68,10 @@ pub struct RebuildRequest {
     pub opened: Arc<File>,
     pub details: BackupDetails,
     pub backup: OpenedFiles,
+    /// True if those files were saved with another snapshot.
+    pub has_other_files: bool,
+    /// What the plan has to say about data that is left on the hosts.
+    pub warning: Option<String>,
     /// Whether to accept a snapshot without a correct digest.
     pub skip_hash_check: bool,
     /// Whether to accept a snapshot of a newer release of etcd.
@@ -82,7 +82,7 @@ pub struct RebuildRequest {
 pub struct Rebuild {
     request: RebuildRequest,
     snapshot: ObservedSnapshot,
-    marker: Marker,
+    marker: RebuildMarker,
     /// The master in the backup. An etcd without Kubernetes has none.
     old_master: Option<OldMaster>,
     /// The nodes, unless there are no masters or the first one runs already.
@@ -123,15 +123,6 @@ fn incomplete(missing: &str) -> Refusal {
     Refusal::new(RefusalId::BackupIncomplete, what, fix)
 }
 
-/// Returns the refusal for a snapshot that was saved without the files for a rebuild. It has the
-/// id with which releases that could not rebuild a cluster refused bare hosts.
-pub fn no_files() -> Refusal {
-    let what = "the hosts are bare, and the snapshot was saved without their CAs and keys";
-    let fix = "name a snapshot that was saved with a recipient; if there is none, see \
-               docs/emergency/all-masters-lost.md";
-    Refusal::new(RefusalId::EtcdManifestMissing, what, fix)
-}
-
 /// Checks that the hosts of etcd and of the control plane can be reached, and are the right ones.
 ///
 /// # Errors
@@ -155,6 +146,7 @@ pub async fn plan(mut request: RebuildRequest) -> Result<PlannedRebuild, Observe
     let (ca_place, mut notes) = complete_request(&mut request, old_master.as_ref(), &former)?;
     let silent = old_hosts::ensure_silent(&request.apply, &former, request.details.record.as_ref());
     notes.extend(silent.await?);
+    notes.extend(request.warning.take());
     let skipped = some_of(skipped.iter().map(|member| member.name.as_str()));
     if !skipped.is_empty() {
         notes.push(format!(
@@ -163,7 +155,7 @@ pub async fn plan(mut request: RebuildRequest) -> Result<PlannedRebuild, Observe
     }
     let (spec, keeps_data) = (request.apply.spec.clone(), request.lost.keeps_data);
     let (mut plan, first_revision, course) = match request.lost.marker.clone() {
-        Some(marker) if marker.is_serving => {
+        Some(marker) if marker.has_served => {
             let mut rest = None;
             if rebuilds_masters {
                 rest = Some(Box::new(Box::pin(plan_change(request.apply, true)).await?));
@@ -271,6 +263,12 @@ impl Rebuild {
         let (apply, spec) = (&request.apply, &request.apply.spec);
         let snapshot = read_snapshot(&request)?;
         files::ensure_complete(spec, &request.backup, &snapshot.summary.encryption_keys)?;
+        if request.has_other_files {
+            files::ensure_same_ca(&request.backup, &snapshot)?;
+        }
+        if !request.lost.keeps_data {
+            data::ensure_fits(spec, &snapshot, old_master.as_ref())?;
+        }
         if request.lost.keeps_masters {
             kept_masters::check(apply, &request.backup, &snapshot.summary.encryption_keys).await?;
         }
@@ -394,13 +392,13 @@ async fn decide(
     snapshot: &ObservedSnapshot,
     external: &[EtcdHost],
     old_master: Option<&OldMaster>,
-) -> Result<Marker, ObserveError> {
-    let mut marker = Marker {
+) -> Result<RebuildMarker, ObserveError> {
+    let mut marker = RebuildMarker {
         snapshot_sha256: snapshot.sha256.clone(),
         first_revision: 0,
         cluster_id: None,
         keeps_masters: request.lost.keeps_masters,
-        is_serving: false,
+        has_served: false,
     };
     if let Some(earlier) = &request.lost.marker {
         let needs_snapshot = !request.lost.has_master && !request.lost.keeps_data;

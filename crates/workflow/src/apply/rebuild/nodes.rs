@@ -2,17 +2,26 @@
 //!
 //! Invariant: a Node's status proves nothing here, because it comes from the snapshot.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, list_nodes};
-use etcdha_plan::{Action, DeleteNode, Poll, ReleaseLeadership, Step, Target};
-use etcdha_planner::commands::apply::newcomers::successor::take_over;
+use etcdha_manifest::kubeadm::component::ComponentPod;
+use etcdha_plan::{
+    Action, AllowKubeletAccess, ApiClient, DeleteNode, Poll, ReleaseLeadership, Step, Target,
+};
+use etcdha_planner::commands::apply::newcomers::successor::{OldMaster, take_over};
+use etcdha_planner::credentials::ADMIN_CONF;
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
+use crate::apiserver::api::Api;
 use crate::apply::observe::{find_source, no_apiserver};
 use crate::apply::{ApplyRequest, preflight};
+use crate::hosts::pod_files::certificates_dir;
 use crate::{Cluster, ObserveError, Refusal};
+
+pub(super) const KUBELET_CLIENT_CERTIFICATE: &str = "apiserver-kubelet-client.crt";
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -26,11 +35,20 @@ fn unanswered(error: &ApiError) -> Refusal {
     no_apiserver(&[error.to_string()])
 }
 
-/// Lets the first master's Node take over from the one named `model`, and deletes the Nodes of all
+/// Returns the step for a master whose certificates kubeadm has just issued. The cluster may be older
+/// than that kubeadm, and lack a binding that they need.
+pub(super) fn allow_kubelet_access(api: &ApiClient, pods: &[ComponentPod]) -> Action {
+    Action::AllowKubeletAccess(AllowKubeletAccess {
+        api: api.clone(),
+        certificate: certificates_dir(pods).join(KUBELET_CLIENT_CERTIFICATE),
+    })
+}
+
+/// Lets the first master's Node take over from that of `model`, and deletes the Nodes of all
 /// other masters. None of those has joined yet.
 pub(super) async fn replace_masters(
     request: &ApplyRequest,
-    model: &str,
+    model: &OldMaster,
     first_revision: i64,
 ) -> Result<Vec<Step>, ObserveError> {
     let (spec, timeout) = (&request.spec, request.access.timeout);
@@ -56,8 +74,9 @@ pub(super) async fn replace_masters(
         Target::Cluster,
         Action::ReleaseLeadership(release),
     )];
+    steps.push(Step::new(&first, allow_kubelet_access(&api, &model.pods)));
     if own.is_empty() {
-        let model = old.iter().min_by_key(|node| node.name != model);
+        let model = old.iter().min_by_key(|node| node.name != model.name);
         let object = match model {
             Some(model) => {
                 access
@@ -87,59 +106,90 @@ pub struct Reported {
     pub renewed: usize,
     /// The names of the others.
     pub silent: Vec<String>,
+    /// The reason for which nothing is known of them, if there is one.
+    pub unchecked: Option<String>,
 }
 
 impl Reported {
     /// Returns a sentence with advice for each node that has not reported.
     pub fn problems(&self) -> impl Iterator<Item = String> {
-        self.silent.iter().map(|name| {
+        let unchecked = self.unchecked.iter().map(|why| {
+            format!("it is not known whether the nodes are back: {why}; fix: etcdha doctor says what to do")
+        });
+        let silent = self.silent.iter().map(|name| {
             format!(
                 "the kubelet of {name} has not renewed its Lease, so Kubernetes will move its pods \
                  in five minutes; fix: start that host, and run etcdha apply with {name} in the \
                  cluster file"
             )
-        })
+        });
+        unchecked.chain(silent)
     }
 }
 
 /// Waits until some nodes, or else all that have a Node, have renewed their Leases. These then have
 /// revisions from after the restore.
-///
-/// # Errors
-/// No apiserver answers.
 pub async fn wait_for_leases(
     spec: &Cluster,
+    kubeconfig: Option<&Path>,
     names: Option<&[String]>,
     first_revision: i64,
     timeout: Duration,
-) -> Result<Reported, ObserveError> {
-    let (.., access) = find_source(spec, &preflight::reachable(spec), timeout).await?;
+) -> Reported {
+    let waited = watch_leases(spec, kubeconfig, names, first_revision, timeout).await;
+    waited.unwrap_or_else(|why| Reported {
+        unchecked: Some(why),
+        ..Reported::default()
+    })
+}
+
+async fn watch_leases(
+    spec: &Cluster,
+    kubeconfig: Option<&Path>,
+    names: Option<&[String]>,
+    first_revision: i64,
+    timeout: Duration,
+) -> Result<Reported, String> {
+    let api = Api::find(spec, kubeconfig, ApiClient::TIMEOUT.max(timeout))?;
+    let api =
+        api.ok_or_else(|| format!("no master has {ADMIN_CONF}, and no --kubeconfig is named"))?;
+    let deadline = Instant::now() + LEASE_TIMEOUT;
     let mut silent = match names {
         Some(names) => names.to_vec(),
         None => {
-            let listed = list_nodes(&access).await.map_err(|it| unanswered(&it))?;
+            let list = async || api.query(async |access| list_nodes(&access).await).await;
+            let listed = Poll::for_seconds(LEASE_TIMEOUT.as_secs(), INTERVAL)
+                .retry(|_| true, list)
+                .await?;
             listed.into_iter().map(|node| node.name).collect()
         }
     };
     let awaited = silent.len();
-    let deadline = Instant::now() + LEASE_TIMEOUT;
     loop {
         let is_last = Instant::now() >= deadline;
-        match still_silent(&access, &silent, first_revision).await {
+        let awaited_now = &silent;
+        match api
+            .query(|access| still_silent(access, awaited_now, first_revision))
+            .await
+        {
             Ok(names) => silent = names,
-            Err(error) if is_last => return Err(unanswered(&error).into()),
+            Err(error) if is_last => return Err(error),
             Err(_) => {}
         }
         if silent.is_empty() || is_last {
             let renewed = awaited - silent.len();
-            return Ok(Reported { renewed, silent });
+            return Ok(Reported {
+                renewed,
+                silent,
+                unchecked: None,
+            });
         }
         sleep(INTERVAL).await;
     }
 }
 
 async fn still_silent(
-    access: &ApiAccess,
+    access: ApiAccess,
     names: &[String],
     first_revision: i64,
 ) -> Result<Vec<String>, ApiError> {

@@ -3,14 +3,14 @@
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
+use etcdha_inventory::remains::RebuildMarker;
 use etcdha_plan::{Context, Plan, Step};
 use etcdha_planner::commands::apply::external_etcd::{self, Part};
 use etcdha_planner::commands::apply::join;
 use etcdha_planner::commands::apply::stage::of_steps;
 
-use super::progress::Marker;
 use super::{
-    Rebuild, data, files, first_master, kept_masters, kubeadm_config, member_files, nodes,
+    Rebuild, data, files, first_master, kept_masters, kubeadm_config, member_files, nodes, progress,
 };
 use crate::apply::create::etcd;
 use crate::apply::{http_proxy, stage};
@@ -125,7 +125,7 @@ impl Phase {
                         &rebuild.external,
                     )?);
                 }
-                steps.extend(rebuild.marker.step(spec)?);
+                steps.extend(progress::write_marker(spec, &rebuild.marker)?);
                 of_steps(steps)
             }
             (Self::EtcdCertificates, _) if !is_prediction && request.backup.etcd_ca().is_some() => {
@@ -175,18 +175,17 @@ impl Phase {
 async fn take_over(rebuild: &Rebuild, is_prediction: bool) -> Result<Plan, ObserveError> {
     let (request, mut steps) = (&rebuild.request, Vec::new());
     if let Some(old) = rebuild.old_master.as_ref().filter(|_| !is_prediction) {
-        steps = nodes::replace_masters(&request.apply, &old.name, rebuild.marker.first_revision)
-            .await?;
+        steps = nodes::replace_masters(&request.apply, old, rebuild.marker.first_revision).await?;
     }
     steps.extend(data::marks(request, &rebuild.marker)?);
-    let serving = Marker {
-        is_serving: true,
+    let serving = RebuildMarker {
+        has_served: true,
         ..rebuild.marker.clone()
     };
     if !is_prediction {
         steps.extend(for_schedules(&request.apply.spec, schedule::resumption)?);
     }
-    steps.extend(serving.step(&request.apply.spec)?);
+    steps.extend(progress::write_marker(&request.apply.spec, &serving)?);
     Ok(of_steps(steps))
 }
 

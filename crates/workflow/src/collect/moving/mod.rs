@@ -21,7 +21,7 @@ use super::repointing::{self, unverified_first};
 use super::{Purpose, Sources, collect};
 use crate::apiserver::nodes::apiservers_using;
 use crate::certs::signer::{signer, trusted};
-use crate::hosts::installed::MemberFiles;
+use crate::hosts::installed::locate_member;
 use crate::hosts::{etcd_service, identity};
 use crate::request::MemberUpdateRequest;
 use crate::{ObserveError, certs};
@@ -124,7 +124,7 @@ fn restart(
     request: &MemberUpdateRequest,
     member: &MemberSpec,
 ) -> Result<Result<MovedFiles, String>, FileError> {
-    let files = match MemberFiles::locate(&request.spec, member, &request.backup_dir)? {
+    let files = match locate_member(&request.spec, member, &request.backup_dir)? {
         Ok(files) => files,
         Err(why) => return Ok(Err(why)),
     };

@@ -1,12 +1,14 @@
 //! Finds a member's static pod manifest: in the kubelet's manifest directory, or set aside by an
 //! earlier run.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
+pub(crate) use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd};
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
+use etcdha_manifest::etcd_declared::QUOTA_FLAG;
 use etcdha_model::EtcdVersion;
 use etcdha_plan::SET_ASIDE;
 use etcdha_planner::member_files::MANIFEST_MODE;
@@ -14,47 +16,6 @@ use etcdha_planner::member_files::MANIFEST_MODE;
 use super::REQUIRED_FILE_FLAGS;
 use super::manifests::EtcdManifests;
 use crate::hosts::files::NOT_UTF8;
-
-/// What was found of etcd's static pod.
-#[derive(Clone, Debug)]
-pub enum FoundEtcd {
-    /// No pod that runs etcd, nor one that was set aside.
-    None,
-    /// Exactly one.
-    One(Box<EtcdPod>),
-    /// The kubelet would run them all.
-    Several(Vec<PathBuf>),
-    /// A file that can't be read as a pod.
-    Unreadable(PathBuf, String),
-}
-
-/// The manifest of a member.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EtcdPod {
-    /// Where it is, or was before it was set aside.
-    pub path: PathBuf,
-    /// Its permission bits.
-    pub mode: u32,
-    pub text: String,
-    /// True if it was set aside.
-    pub is_set_aside: bool,
-    /// `--name`.
-    pub name: Option<String>,
-    /// `--initial-advertise-peer-urls`.
-    pub peer_urls: Vec<String>,
-    /// `--advertise-client-urls`.
-    pub client_urls: Vec<String>,
-    /// `--cert-file`, on the host.
-    pub cert_file: Option<PathBuf>,
-    /// The release that the image's tag names.
-    pub release: Option<EtcdVersion>,
-    /// The data directory on the host; `None` if it is not mounted from the host.
-    pub data_dir: Option<PathBuf>,
-    /// The separate WAL directory on the host.
-    pub wal_dir: Option<PathBuf>,
-    /// Flags that name a file which is not there, as `--flag=path`.
-    pub missing: Vec<String>,
-}
 
 /// Searches the kubelet's manifest directory first.
 pub(crate) fn find(node: &Node, backup_dir: &Path) -> Result<FoundEtcd, FileError> {
@@ -119,6 +80,7 @@ fn describe(node: &Node, setup: &EtcdSetup, text: String) -> Result<EtcdPod, Fil
         release: setup.image.as_deref().and_then(EtcdVersion::from_image),
         data_dir: on_host("data-dir"),
         wal_dir: on_host("wal-dir"),
+        quota: setup.value(QUOTA_FLAG).map(str::to_owned),
         missing,
         text,
     })

@@ -9,38 +9,14 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_inventory::EtcdSetup;
+pub(crate) use etcdha_inventory::supervisor::EtcdUnit;
 use etcdha_manifest::EtcdService;
+use etcdha_manifest::etcd_declared::QUOTA_FLAG;
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::EtcdVersion;
 use etcdha_model::systemd::ServiceFile;
 
 use super::REQUIRED_FILE_FLAGS;
 use crate::hosts::etcd_service;
-
-/// A member's systemd unit. Settings that its files don't determine are left empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EtcdUnit {
-    /// The unit file.
-    pub path: PathBuf,
-    /// `--initial-advertise-peer-urls`.
-    pub peer_urls: Vec<String>,
-    /// `--advertise-client-urls`.
-    pub client_urls: Vec<String>,
-    /// `--cert-file`.
-    pub cert_file: Option<PathBuf>,
-    /// `--data-dir`.
-    pub data_dir: Option<PathBuf>,
-    /// `--wal-dir`.
-    pub wal_dir: Option<PathBuf>,
-    /// `User=`.
-    pub user: Option<String>,
-    /// The release of its program.
-    pub release: Option<EtcdVersion>,
-    /// Settings that name a file which is not there.
-    pub missing: Vec<String>,
-    /// Its whole configuration.
-    pub etcd: EtcdService,
-}
 
 /// Reads the unit with the name of `declared`; none if the host does not have it, or it is masked.
 pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, FileError> {
@@ -85,6 +61,7 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, Fil
         wal_dir: file("wal-dir"),
         user: etcd.service.user.clone().filter(|it| !it.contains('%')),
         release,
+        quota: setup.value(QUOTA_FLAG).map(str::to_owned),
         missing,
         etcd,
     }))

@@ -6,13 +6,15 @@ use std::time::{Duration, Instant};
 
 use etcdha_host::files;
 use etcdha_host::{scratch_dir, space};
+use etcdha_inventory::restoring::MemberTarget;
 use etcdha_model::PeerUrl;
 use etcdha_plan::InitialPeer;
+use etcdha_planner::commands::restore::member::{MemberRestore, RequestedOwner};
 
 use super::{DrillRequest, EtcdProgram, NAME};
 use crate::hosts::files::operator_node;
 use crate::snapshot;
-use crate::snapshot::restore::{ObserveError, RequestedOwner, RestoreRequest};
+use crate::snapshot::restore::{ObserveError, RestoreRequest};
 use crate::snapshot::source::Source;
 
 /// Name of the only member.
@@ -22,7 +24,7 @@ const MEMBER: &str = "drill";
 #[derive(Clone, Debug)]
 pub struct Observed {
     /// The facts for the restore.
-    pub restore: snapshot::restore::Observed,
+    pub restore: MemberTarget,
     /// The restore request that those facts are for.
     pub request: RestoreRequest,
     /// Where the scratch directory will be.
@@ -76,10 +78,10 @@ fn restore_request(
     source: &Source,
     program: &EtcdProgram,
 ) -> RestoreRequest {
-    RestoreRequest {
+    let node = operator_node();
+    let request = MemberRestore {
         snapshot: source.location.to_string().into(),
-        opened: Some(source.file.clone()),
-        node: operator_node(),
+        node: node.name.clone(),
         member: MEMBER.to_owned(),
         members: vec![InitialPeer {
             name: MEMBER.to_owned(),
@@ -93,6 +95,11 @@ fn restore_request(
         version: Some(program.version.clone()),
         allow_newer: false,
         owner: RequestedOwner::AsFound,
+    };
+    RestoreRequest {
+        opened: Some(source.file.clone()),
+        node,
+        request,
     }
 }
 

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use etcdha_formats::datadir::wal::SEGMENT_BYTES;
 use etcdha_formats::snapshot::restore::SnapshotSummary;
+use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_model::{EtcdVersion, RefusalId, bytes as size};
 use etcdha_plan::RestoreDataDir;
+use etcdha_planner::commands::restore::member::restore_step;
 
 use super::observe::Observed;
 use super::{DrillRequest, EtcdProgram, SpotKey};
 use crate::Refusal;
-use crate::snapshot;
-use crate::snapshot::restore::ObservedSnapshot;
 use crate::snapshot::source::Source;
 use crate::snapshot::store::{State, StoredSnapshot};
 
@@ -68,8 +68,7 @@ pub fn plan(
     // A drill is the way to learn whether an unknown release starts from a restore.
     let mut restore = observed.request;
     restore.allow_newer = !program.version.is_supported();
-    let restore_step =
-        snapshot::restore::restore_step(&restore, &observed.restore).map_err(with_drill_advice)?;
+    let restore_step = restore_step(&restore, &observed.restore).map_err(with_drill_advice)?;
     // The restore could only be planned from a readable snapshot.
     let Ok(snapshot) = observed.restore.snapshot else {
         unreachable!("an order was made of it")
@@ -234,9 +233,9 @@ mod tests {
     use super::super::observe::ObservedScratch;
     use super::*;
     use crate::hosts::files::operator_node;
-    use crate::snapshot::restore::{
-        Digest, ObservedDir, Occupancy, RequestedOwner, RestoreRequest,
-    };
+    use crate::snapshot::restore::RestoreRequest;
+    use etcdha_inventory::restoring::{Digest, MemberTarget, ObservedDir, Occupancy};
+    use etcdha_planner::commands::restore::member::{MemberRestore, RequestedOwner};
 
     const OWNER: OwnerIds = OwnerIds { uid: 0, gid: 0 };
 
@@ -256,10 +255,10 @@ mod tests {
             name: "drill".into(),
             peer_urls: vec!["https://127.0.0.1:2380".parse().unwrap()],
         }];
-        let request = RestoreRequest {
+        let node = operator_node();
+        let request = MemberRestore {
             snapshot: "/b/s.db".into(),
-            opened: None,
-            node: operator_node(),
+            node: node.name.clone(),
             member: "drill".into(),
             members,
             token: None,
@@ -270,6 +269,11 @@ mod tests {
             version: Some(version.clone()),
             allow_newer: false,
             owner: RequestedOwner::AsFound,
+        };
+        let request = RestoreRequest {
+            opened: None,
+            node,
+            request,
         };
         let snapshot = ObservedSnapshot {
             summary: SnapshotSummary {
@@ -288,12 +292,12 @@ mod tests {
             free_bytes: 0,
             device: 1,
         };
-        let restore = snapshot::restore::Observed {
+        let restore = MemberTarget {
             snapshot: Ok(snapshot),
             data_dir,
             wal_dir: None,
             owner: Ok(OWNER),
-            self_ids: OWNER,
+            writer: OWNER,
         };
         let scratch = ObservedScratch {
             path: "/var/tmp".into(),

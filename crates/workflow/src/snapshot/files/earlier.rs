@@ -56,6 +56,30 @@ pub async fn open_earlier(
     })
 }
 
+/// Opens the last complete files of a directory for its snapshot `source`, which was saved without any.
+/// The caller has to compare them with the data.
+pub async fn open_last_complete(
+    request: &SourceRequest,
+    listing: &SnapshotListing,
+    source: &Source,
+) -> Option<(SnapshotLocation, OpenedFiles)> {
+    let (stored, record) = listing.snapshots.iter().rev().find_map(|stored| {
+        let record = stored.record.as_ref()?;
+        record
+            .files
+            .as_ref()?
+            .missing
+            .is_empty()
+            .then_some((stored, record))
+    })?;
+    let other = Source {
+        location: stored.location.clone(),
+        record: Some(Box::new(record.clone())),
+        ..source.clone()
+    };
+    Some((stored.location.clone(), try_open(request, &other).await?))
+}
+
 async fn try_open(request: &SourceRequest, source: &Source) -> Option<OpenedFiles> {
     let opened = open(request, source).await;
     let opened = opened.inspect_err(|error| tracing::debug!(%error, "earlier files are unusable"));

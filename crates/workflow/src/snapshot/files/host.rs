@@ -10,6 +10,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
 use etcdha_inventory::nodes::SharedFiles;
+use etcdha_inventory::restoring::FoundEncryption;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
@@ -18,7 +19,7 @@ use etcdha_pki::inspect::{self, CertificateFacts, first_certificate};
 use etcdha_pki::{RevocationList, key_beside};
 use etcdha_plan::is_lost;
 
-use crate::hosts::encryption::{self, FoundEncryption};
+use crate::hosts::encryption;
 use crate::hosts::pod_files::{add_pod, files_below, is_foreign_manifest, lacking_files};
 use crate::hosts::{etcd_service, kubelet};
 
@@ -31,13 +32,16 @@ pub const KUBELET_INSTANCE_CONFIG: &str = "/var/lib/kubelet/instance-config.yaml
 /// The flags that kubeadm gives the kubelet.
 pub const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
-/// The files of a master's kubelet, including those in which packages let operators add flags.
+/// The files in which packages let operators add flags.
+pub const KUBELET_EXTRA_FLAGS: [&str; 2] = ["/etc/default/kubelet", "/etc/sysconfig/kubelet"];
+
+/// The files of a master's kubelet.
 const KUBELET_FILES: [&str; 5] = [
     KUBELET_CONFIG,
     KUBELET_INSTANCE_CONFIG,
     KUBELET_FLAGS,
-    "/etc/default/kubelet",
-    "/etc/sysconfig/kubelet",
+    KUBELET_EXTRA_FLAGS[0],
+    KUBELET_EXTRA_FLAGS[1],
 ];
 
 /// The name of Kubernetes' CA among a host's signers.

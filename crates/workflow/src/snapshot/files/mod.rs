@@ -14,11 +14,13 @@ mod place;
 
 pub(super) use collect::{CarriedFiles, FILE_PREFIX, files_in_use};
 pub use collect::{FileSources, collect, trust_in_use};
-pub use earlier::open_earlier;
+pub use earlier::{open_earlier, open_last_complete};
 pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
 pub(super) use host::etcd_setup;
-pub use host::{ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG};
+pub use host::{
+    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_EXTRA_FLAGS, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG,
+};
 pub(crate) use host::{
     KUBERNETES_SIGNER, is_signers_file, of_master, signer_in, signers_in, signers_of,
 };

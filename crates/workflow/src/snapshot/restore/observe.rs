@@ -3,111 +3,26 @@
 
 use std::fs::File;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use etcdha_formats::datadir::bolt::{Image, Trailer};
 use etcdha_formats::snapshot::digest_while;
-use etcdha_formats::snapshot::restore::{RestoreError, SnapshotSummary, summarize};
+use etcdha_formats::snapshot::restore::{RestoreError, summarize};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{DataDirState, Node};
 use etcdha_host::staged_dir::is_staging_name;
 use etcdha_host::stat::{self, FileKind, FileStat};
 use etcdha_host::{Host, HostPath};
-use etcdha_model::MemberId;
+use etcdha_inventory::restoring::{Digest, MemberTarget, ObservedDir, ObservedSnapshot, Occupancy};
 use etcdha_model::hex;
 use etcdha_plan::{Context, EmptyDir, OwnerIds};
 
-use super::{RequestedOwner, RestoreRequest};
+use etcdha_planner::commands::restore::member::RequestedOwner;
 
-/// The input of the restore planner.
-#[derive(Clone, Debug)]
-pub struct Observed {
-    /// The snapshot, or what is wrong with it.
-    pub snapshot: Result<ObservedSnapshot, String>,
-    /// The data directory.
-    pub data_dir: ObservedDir,
-    /// The separate WAL directory, if there is one.
-    pub wal_dir: Option<ObservedDir>,
-    /// The owner of the restored files, or the user or group that does not exist.
-    pub owner: Result<OwnerIds, String>,
-    /// Who etcdha runs as.
-    pub self_ids: OwnerIds,
-}
-
-/// A snapshot that was read completely.
-#[derive(Clone, Debug)]
-pub struct ObservedSnapshot {
-    /// What it holds.
-    pub summary: SnapshotSummary,
-    /// The result of checking its digest.
-    pub digest: Digest,
-    /// SHA-256 of its image, in hex.
-    pub sha256: String,
-}
-
-/// The result of checking a snapshot's digest.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Digest {
-    /// The contents are those that the server sent.
-    Valid,
-    /// The contents don't match the digest.
-    Mismatch {
-        /// The digest in the file, in hex.
-        stated: String,
-    },
-    /// The file ends with its last page, or with preallocated ones, as a copy of a database does.
-    Missing,
-    /// Something else follows the pages.
-    Unknown {
-        /// How many bytes.
-        bytes: u64,
-    },
-}
-
-/// A target directory of the restore.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObservedDir {
-    /// Its path on the node, with links resolved.
-    pub path: PathBuf,
-    /// What is in it.
-    pub occupancy: Occupancy,
-    /// Its mode and owner, if it exists.
-    pub found: Option<EmptyDir>,
-    /// Free bytes on its file system.
-    pub free_bytes: u64,
-    /// The device ID of the file system that it is, or will be, on.
-    pub device: u64,
-}
-
-impl ObservedDir {
-    /// Reserves space for the copy of the snapshot that a remote host receives first, on the same
-    /// file system.
-    pub(crate) fn reserve_space_for(
-        &mut self,
-        host: &Host,
-        snapshot: &Result<ObservedSnapshot, String>,
-    ) {
-        if let Ok(snapshot) = snapshot
-            && host.remote().is_some()
-        {
-            self.free_bytes = self.free_bytes.saturating_sub(snapshot.summary.image_bytes);
-        }
-    }
-}
-
-/// What is in a directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Occupancy {
-    /// Nothing, apart from `lost+found` and leftovers of an interrupted restore.
-    Empty,
-    /// A member's data.
-    Member(MemberId),
-    /// Other entries, by name.
-    Others(Vec<String>),
-}
+use super::RestoreRequest;
 
 /// Collects all facts that `snapshot restore` needs. `watch` receives the bytes read and the total,
 /// and cancels by returning false.
@@ -117,7 +32,7 @@ pub enum Occupancy {
 pub fn observe(
     request: &RestoreRequest,
     watch: &(dyn Fn(u64, u64) -> bool + Sync),
-) -> Result<Observed, ObserveError> {
+) -> Result<MemberTarget, ObserveError> {
     let mut data_dir = observe_dir(&request.node, &request.data_dir)?;
     let wal_dir = request.wal_dir.as_deref();
     let mut wal_dir = wal_dir
@@ -131,18 +46,36 @@ pub fn observe(
     }
     let owner = owner(&request.node, &request.owner, &data_dir)?;
     let snapshot = snapshot(&request.snapshot, request.opened.as_ref(), watch)?;
-    data_dir.reserve_space_for(&request.node.host, &snapshot);
-    Ok(Observed {
+    reserve_space(&mut data_dir, &request.node.host, &snapshot);
+    Ok(MemberTarget {
         snapshot,
         data_dir,
         wal_dir,
         owner,
-        self_ids: self_ids(),
+        writer: writer_on(&request.node.host),
     })
 }
 
-/// Who etcdha runs as.
-pub(crate) fn self_ids() -> OwnerIds {
+/// Reserves space for the copy of the snapshot that a remote host receives first, on the same file
+/// system.
+pub(crate) fn reserve_space(
+    directory: &mut ObservedDir,
+    host: &Host,
+    snapshot: &Result<ObservedSnapshot, String>,
+) {
+    if let Ok(snapshot) = snapshot
+        && host.remote().is_some()
+    {
+        let copy = snapshot.summary.image_bytes;
+        directory.free_bytes = directory.free_bytes.saturating_sub(copy);
+    }
+}
+
+/// Returns the user who writes files on a host. Over ssh that is root, whoever the operator is.
+pub(crate) fn writer_on(host: &Host) -> OwnerIds {
+    if host.remote().is_some() {
+        return OwnerIds { uid: 0, gid: 0 };
+    }
     OwnerIds {
         uid: rustix::process::geteuid().as_raw(),
         gid: rustix::process::getegid().as_raw(),

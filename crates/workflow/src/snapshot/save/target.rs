@@ -3,7 +3,7 @@
 use etcdha_clients::etcd::ClusterView;
 use etcdha_formats::snapshot::packing::PackOptions;
 use etcdha_model::{RefusalId, SnapshotLocation, bytes};
-use etcdha_planner::examine::v2_keys;
+use etcdha_planner::findings::v2_keys;
 
 use super::choose::{self, Candidate};
 use super::fetch::SpoolAt;

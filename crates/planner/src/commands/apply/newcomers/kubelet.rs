@@ -306,6 +306,16 @@ fn adapt_edits(
     Ok(())
 }
 
+/// Returns what a setting can be on a host that lacks the path which it names, if anything.
+pub(super) fn substitute_for_lacking<'a>(name: &str, path: &'a str) -> Option<&'a str> {
+    match name {
+        "resolv-conf" | "resolvConf" => Some(DEFAULT_RESOLV_CONF),
+        // kubeadm puts these two in place.
+        _ if CREATED_PATHS.contains(&name) || [NODE_CA, MANIFEST_DIR].contains(&path) => Some(path),
+        _ => None,
+    }
+}
+
 /// Returns the new host's value for one of the model's settings.
 fn adapted(
     model: &Model,
@@ -316,9 +326,9 @@ fn adapted(
 ) -> Result<String, Refusal> {
     let old = &model.member.name;
     let new = &host.facts.member.name;
-    if host.lacking_paths.contains(value) && !CREATED_PATHS.contains(&name) {
-        if matches!(name, "resolv-conf" | "resolvConf") {
-            return Ok(DEFAULT_RESOLV_CONF.to_owned());
+    if host.lacking_paths.contains(value) {
+        if let Some(substitute) = substitute_for_lacking(name, value) {
+            return Ok(substitute.to_owned());
         }
         // It may be a key or a certificate of the model's own, so it is not copied.
         let why = format!("its kubelet's setting {name} names {value}, which {new} does not have");

@@ -12,6 +12,7 @@ use etcdha_model::{ClusterSpec, Host, MemberSpec, Refusal, RefusalId, Topology};
 use etcdha_plan::{ApiClient, FirstMember, MarkMaster};
 use serde_json::Value;
 
+use super::kubelet::substitute_for_lacking;
 use super::node::{CONTROL_PLANE, NO_LOAD_BALANCER, ROLE_PREFIX, labels, lasting_taints};
 use crate::commands::apply::create::first_member;
 use crate::commands::apply::endpoint::shared_endpoint;
@@ -91,6 +92,50 @@ impl OldMaster {
             patches.extend(wanted.patch(rendered).map(|patch| (file, patch)));
         }
         Ok(patches)
+    }
+
+    /// Returns the paths that the settings of its kubelet name.
+    pub fn kubelet_paths(&self) -> Vec<&str> {
+        let fields = self.kubelet.fields.values().filter_map(Value::as_str);
+        let flags = self.kubelet_flags.values().flatten().map(String::as_str);
+        fields
+            .chain(flags)
+            .filter(|value| value.starts_with('/'))
+            .collect()
+    }
+
+    /// Returns this master with a kubelet that can run on a host which lacks these paths.
+    ///
+    /// # Errors
+    /// One of them has no substitute.
+    pub fn without_paths(&self, new: &MemberSpec, lacking: &[&str]) -> Result<Self, Refusal> {
+        let mut adapted = self.clone();
+        let fields = adapted
+            .kubelet
+            .fields
+            .iter_mut()
+            .filter_map(|(name, value)| match value {
+                Value::String(text) => Some((name, text)),
+                _ => None,
+            });
+        let flags = adapted.kubelet_flags.iter_mut();
+        let flags = flags.filter(|(name, _)| !OWN_KUBELET_FLAGS.contains(&name.as_str()));
+        let flags = flags.filter_map(|(name, values)| Some((name, values.last_mut()?)));
+        for (name, path) in fields
+            .chain(flags)
+            .filter(|(_, path)| lacking.contains(&path.as_str()))
+        {
+            let Some(substitute) = substitute_for_lacking(name, path) else {
+                let new = &new.name;
+                let what = format!(
+                    "the setting {name} of the backup's kubelet names {path}, which {new} does not have"
+                );
+                let fix = format!("put {new}'s own {path} there");
+                return Err(Refusal::new(RefusalId::MasterNotReproducible, what, fix));
+            };
+            *path = substitute.to_owned();
+        }
+        Ok(adapted)
     }
 
     /// Returns its settings for kubeadm, with the new host's addresses in the place of its own.
@@ -216,6 +261,23 @@ mod tests {
             settings.kubelet_flags,
             [("cloud-provider".into(), "external".into())]
         );
+    }
+
+    #[test]
+    fn the_kubelet_names_no_path_that_the_new_host_lacks() {
+        let spec = spec();
+        let on_bare_host = |text: &str| {
+            let kubelet = KubeletConfiguration::parse(text).unwrap();
+            let old = OldMaster { kubelet, ..old() };
+            old.without_paths(&spec.members[0], &old.kubelet_paths())
+        };
+        let usual = "{resolvConf: /run/systemd/resolve/resolv.conf, staticPodPath: /etc/kubernetes/manifests}";
+        let adapted = on_bare_host(usual).unwrap();
+        assert_eq!(adapted.kubelet.text("resolvConf"), Some("/etc/resolv.conf"));
+        let refusal = on_bare_host("{tlsCertFile: /etc/kubelet.crt}")
+            .err()
+            .unwrap();
+        assert!(refusal.fix.contains("/etc/kubelet.crt"), "{refusal:?}");
     }
 
     #[test]

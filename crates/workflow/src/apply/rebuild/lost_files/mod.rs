@@ -1,36 +1,33 @@
 //! `restore` on hosts that have lost files but not their data: it puts those files back.
 //!
-//! `losses.rs` finds what each master lacks, `sources.rs` finds who still has it, and `data.rs`
-//! checks the members' data. `phase.rs` and `start.rs` plan, and `external/` adds the hosts of an
-//! external etcd to their phases.
+//! The planner says what each master lacks, and `sources.rs` finds who still has it. `phase.rs` and
+//! `start.rs` plan, and `external/` adds the hosts of an external etcd to their phases.
 //!
 //! Invariant: no step touches a data directory, and a member is started only on a host that has its
 //! data.
 
-mod data;
 mod external;
-mod losses;
 mod phase;
 mod sources;
 mod start;
 
 use etcdha_host::stat;
+use etcdha_inventory::Inventory;
 use etcdha_model::{ClusterId, NodeName, RefusalId, some_of};
-use etcdha_plan::{Events, Plan};
+use etcdha_plan::{Events, Plan, Step};
+use etcdha_planner::loss::data::ensure_last_used;
+use etcdha_planner::loss::lost_files::{COMMAND, Losses, QUORUM_PAUSES};
 use external::{Backup, ExternalRepair};
-pub use losses::{Losses, find};
 use phase::Phase;
 use sources::Sources;
 pub(super) use start::restart;
 
+use super::RebuildFile;
 use crate::apply::ApplyRequest;
 use crate::run::phases::{Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
 use crate::snapshot::files::OpenedFiles;
 use crate::{Cluster, ObserveError, Refusal};
-
-/// The `command` of the plan, by which an interrupted run is recognized.
-pub const COMMAND: &str = "restore --files-only";
 
 /// What the phases are planned from.
 pub struct Repair {
@@ -38,6 +35,8 @@ pub struct Repair {
     losses: Losses,
     sources: Sources,
     external: ExternalRepair,
+    /// The steps that write the cluster file, if that comes from the backup.
+    cluster_file: Vec<Step>,
 }
 
 /// All that is going to be done.
@@ -64,7 +63,9 @@ pub struct PlannedRepair {
 /// A host can't be read, or a file can't be had, or its source belongs to another cluster.
 pub fn plan(
     mut request: ApplyRequest,
+    inventory: &Inventory,
     losses: Losses,
+    file: &RebuildFile,
     backup: Option<OpenedFiles>,
     saved_cluster: Option<ClusterId>,
 ) -> Result<PlannedRepair, ObserveError> {
@@ -75,9 +76,15 @@ pub fn plan(
     let external = ExternalRepair::new(&request.spec, &losses.members, saved)?;
     // A member may only seem to be removed, because the named directory is outdated.
     for master in losses.masters.iter().filter(|it| it.lacks_etcd_manifest()) {
-        let directory = request.spec.data_dir(&master.member.name);
-        data::ensure_last_used(&request.spec, &master.member, directory)?;
+        let host = inventory.host(&master.member.name);
+        if let Some(own) = host.and_then(|host| host.remains.known()?.member.as_ref()) {
+            ensure_last_used(&request.spec, &master.member, &own.directory, &own.found)?;
+        }
     }
+    let cluster_file = match &backup {
+        Some(backup) if file.is_from_backup() => file.steps(&request.file, backup),
+        _ => Vec::new(),
+    };
     let sources = Sources::read(&request.spec, &losses, backup)?;
     let mut spec = request.spec.clone();
     sources.locate_etcd_ca(&mut spec, &losses);
@@ -87,6 +94,7 @@ pub fn plan(
         losses,
         sources,
         external,
+        cluster_file,
     };
     let (mut plan, mut phases) = (Plan::default(), Vec::new());
     for phase in phase::ALL {
@@ -131,16 +139,9 @@ impl Repair {
         let mut warnings = Vec::from_iter(removed.map(|name| {
             format!("{name} is left alone, because its member was removed from the cluster.")
         }));
-        let (restarted, others): (Vec<_>, Vec<_>) = self
-            .losses
-            .voters()
-            .partition(|it| it.outdated.contains(&"etcd"));
-        if (!restarted.is_empty() && others.len() * 2 <= self.losses.stacked_voters)
-            || self.external.interrupts_quorum()
-        {
-            let warning =
-                "Too few members keep running while etcd restarts, so the API is away meanwhile.";
-            warnings.push(warning.to_owned());
+        warnings.extend(self.losses.quorum_warning());
+        if self.external.interrupts_quorum() {
+            warnings.push(QUORUM_PAUSES.to_owned());
         }
         let unreachable = some_of(self.losses.unreachable.iter().map(NodeName::as_str));
         if !unreachable.is_empty() {

@@ -17,10 +17,10 @@ use etcdha_plan::{
 };
 use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
+use etcdha_planner::loss::lost_files::{KUBECONFIGS, Master};
 use etcdha_planner::member_files::MANIFEST_MODE;
 
 use super::super::{files, first_master};
-use super::losses::{KUBECONFIGS, Master, lacking_for_member};
 use super::sources::{Source, Sources};
 use super::start::start;
 use super::{Repair, not_available};
@@ -31,6 +31,7 @@ use crate::apply::newcomers;
 use crate::certs::generate;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::hosts::kubelet;
+use crate::hosts::lost_files::LostMemberFiles;
 use crate::hosts::pod_files::{certificates_dir, lacking_files};
 use crate::run::phases::{self, PlannedPhase};
 use crate::snapshot::files::ETCD_MANIFEST;
@@ -79,9 +80,10 @@ impl Phase {
         let (headline, mut plan) = match self {
             Self::SharedFiles => (
                 "put the shared files back",
-                for_each(external.shared_files()?, &|master| {
-                    shared_files(repair, master)
-                })?,
+                for_each(
+                    [repair.cluster_file.clone(), external.shared_files()?].concat(),
+                    &|master| shared_files(repair, master),
+                )?,
             ),
             Self::EtcdCertificates => {
                 let plan;
@@ -205,10 +207,8 @@ fn lacking(repair: &Repair, master: &Master) -> Result<Lacking, ObserveError> {
         found.of_etcd.extend(found.shared.take(Path::new(path)));
     }
     if let (Some(setup), _) = member_of(repair, master)? {
-        let [issued, others] = lacking_for_member(&node, &setup)?;
-        found
-            .shared
-            .extend(others.into_iter().filter(|it| !issued.contains(it)));
+        let LostMemberFiles { issued, others } = LostMemberFiles::find(&node, &setup)?;
+        found.shared.extend(&others - &issued);
         found.of_etcd.extend(issued);
     }
     Ok(found)

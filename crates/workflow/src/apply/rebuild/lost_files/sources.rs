@@ -15,10 +15,10 @@ use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{CaFiles, MemberSpec, NodeName, RefusalId, Sha256, file_text, hex};
 use etcdha_pki::inspect::{certificates, first_certificate};
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
+use etcdha_planner::loss::lost_files::{KUBECONFIGS, Losses, Master};
 use zeroize::Zeroizing;
 
 use super::super::first_master;
-use super::losses::{KUBECONFIGS, Losses, Master};
 use super::not_available;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::kubelet::KUBELET_CERTIFICATE;

@@ -8,10 +8,11 @@ use etcdha_manifest::kubeadm::component::Component;
 use etcdha_plan::{Action, RestartProgram, Starter, Step, WaitApi, WaitComponent};
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
+use etcdha_planner::loss::lost_files::Master;
 
 use super::Repair;
-use super::losses::Master;
 use crate::ObserveError;
+use crate::apply::rebuild::nodes::{KUBELET_CLIENT_CERTIFICATE, allow_kubelet_access};
 use crate::snapshot::files::ETCD_MANIFEST;
 
 /// The masters that are out of service restart together, because their members may need each other.
@@ -88,6 +89,14 @@ fn waits(repair: &Repair, master: &Master) -> Vec<Step> {
             deadline_seconds,
         })
     });
-    let actions = [api].into_iter().chain(others);
+    // Without the manifest, nothing says whether the certificate is lost too.
+    let is_issued = master.pods.is_empty()
+        || master
+            .lost_files
+            .iter()
+            .any(|it| it.ends_with(KUBELET_CLIENT_CERTIFICATE));
+    let access =
+        is_issued.then(|| allow_kubelet_access(&api_of(spec, member, &member.name), &master.pods));
+    let actions = [api].into_iter().chain(access).chain(others);
     actions.map(|it| Step::new(&member.name, it)).collect()
 }

@@ -1,6 +1,6 @@
 //! Puts back the files that the hosts of an external etcd have lost.
 //!
-//! `members.rs` reads the hosts, `start_files.rs` makes a lost unit or manifest from another
+//! `start_files.rs` makes a lost unit or manifest from another
 //! member's, `shared_files.rs` finds the CAs and keys, and `repair.rs` plans with all of these.
 //!
 //! Invariant: a file that has any content is never replaced here. A member that runs is restarted
@@ -13,5 +13,4 @@ mod shared_files;
 mod start_files;
 
 pub(super) use backup::Backup;
-pub(super) use members::{Member, observe};
 pub(super) use repair::ExternalRepair;

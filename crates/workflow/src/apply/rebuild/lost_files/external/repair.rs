@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use etcdha_formats::datadir::DATABASE;
 use etcdha_host::node::Node;
 use etcdha_inventory::EtcdSetup;
 use etcdha_manifest::etcd_edit::FlagChanges;
@@ -11,18 +12,23 @@ use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, RefusalId, file_by
 use etcdha_pki::key_beside;
 use etcdha_plan::{Action, EnableUnit, PutFiles, RestartProgram, Starter, Step, WaitRestarted};
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
+use etcdha_planner::loss::data::{
+    ensure_last_used, ensure_one_cluster, is_removed, latest_membership,
+};
+use etcdha_planner::loss::lost_files::{ExternalMember, is_kubelets};
 use etcdha_planner::member_files::chown_files;
 
-use super::super::data::{ensure_last_used, ensure_one_cluster, is_removed, latest_membership};
-use super::super::losses::{is_kubelets, lacking_for_member};
 use super::super::phase::{remove_empty, still_lacks, write_manifest};
 use super::super::restart;
+use super::Backup;
+use super::members::Member;
 use super::shared_files::{FileSources, SharedFiles};
 use super::start_files::{self, StartFiles};
-use super::{Backup, Member};
 use crate::apply::rebuild::files::to_put;
+use crate::collect::remains::search;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::hosts::etcd_setup::{find_process, read_setup};
+use crate::hosts::lost_files::LostMemberFiles;
 use crate::snapshot::files::OpenedFiles;
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -57,7 +63,7 @@ struct MemberRepair {
     start_files: Vec<ServiceFile>,
     shared: SharedFiles,
     /// Its own certificates and keys that are lost.
-    to_issue: Vec<PathBuf>,
+    to_issue: BTreeSet<PathBuf>,
     process: Process,
     is_continued: bool,
 }
@@ -74,21 +80,22 @@ impl ExternalRepair {
     /// Finds a source for every file that the members lack.
     pub(crate) fn new(
         spec: &Cluster,
-        all: &[Member],
+        members: &[ExternalMember],
         backup: Option<Backup<'_>>,
     ) -> Result<Self, ObserveError> {
+        let all = &Vec::from_iter(members.iter().map(|found| Member::new(spec, found)));
         let (mut repair, files) = (Self::default(), backup.map(|it| it.files));
         let found = repair.members_with_data(spec, all, files)?;
         let clusters = found.iter().map(|it| (&it.member.spec.name, it.cluster));
         ensure_one_cluster(clusters, "move the outdated data away")?;
-        let membership = latest_membership(found.iter().map(|it| {
-            (
-                it.member.node.clone(),
-                it.start.setup.data_dir(spec, &it.member.spec.name),
-            )
-        }))?;
+        let mut databases = Vec::new();
+        for MemberWithData { member, start, .. } in &found {
+            let directory = start.setup.data_dir(spec, &member.spec.name);
+            databases.extend(member.node.stored_cluster(&directory.join(DATABASE))?);
+        }
+        let membership = latest_membership(&databases);
         let ids = Vec::from_iter(found.iter().map(|it| it.id.0));
-        let voters = membership.as_ref().map(|stored| stored.voters(&ids));
+        let voters = membership.map(|stored| stored.voters(&ids));
         repair.quorum = voters
             .as_ref()
             .map_or(spec.etcd_members().count(), Vec::len)
@@ -102,7 +109,7 @@ impl ExternalRepair {
         } in found
         {
             let name = &member.spec.name;
-            if is_removed(membership.as_ref(), id) {
+            if is_removed(membership, id) {
                 repair.removed.push(name.clone());
                 continue;
             }
@@ -120,7 +127,7 @@ impl ExternalRepair {
             if let Some(backup) = backup.filter(|_| start.uses_backup || shared.uses_backup()) {
                 backup.ensure_same_cluster(spec, cluster)?;
             }
-            let [mut to_issue, _] = lacking_for_member(&member.node, &start.setup)?;
+            let mut to_issue = LostMemberFiles::find(&member.node, &start.setup)?.issued;
             to_issue.retain(|path| !shared.paths().contains(path));
             let due = MemberRepair {
                 member: member.spec.clone(),
@@ -158,7 +165,13 @@ impl ExternalRepair {
             let name = &member.spec.name;
             let start = start_files::of(spec, member, all, backup)?;
             if !start.lost.is_empty() {
-                ensure_last_used(spec, &member.spec, start.setup.data_dir(spec, name))?;
+                let directory = start.setup.data_dir(spec, name);
+                ensure_last_used(
+                    spec,
+                    &member.spec,
+                    directory,
+                    &search(&member.node, directory)?,
+                )?;
             }
             let log = start.setup.log_dir(spec, name);
             match member.node.log_identity(&log)? {
@@ -318,7 +331,7 @@ impl ExternalRepair {
                 let fix = "correct its data directory there, and run this command again";
                 return Err(Refusal::new(RefusalId::EtcdManifestDiffers, what, fix).into());
             }
-            if let Some(path) = lacking_for_member(&due.node, &setup)?.concat().first() {
+            if let Some(path) = LostMemberFiles::find(&due.node, &setup)?.all().first() {
                 return Err(still_lacks(name, path).into());
             }
         }

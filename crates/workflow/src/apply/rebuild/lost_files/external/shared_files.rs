@@ -11,11 +11,11 @@ use etcdha_model::{NodeName, counted};
 use etcdha_pki::{RevocationList, key_beside};
 use etcdha_plan::{Action, CopyFromMaster, FileToPut, PutFiles};
 
-use super::super::losses::lacking_for_member;
 use super::super::not_available;
 use super::members::Member;
 use crate::apply::rebuild::files::to_put;
 use crate::hosts::ca_location::{ca_files, on_node, rotation_files};
+use crate::hosts::lost_files::LostMemberFiles;
 use crate::snapshot::files::OpenedFiles;
 use crate::{Cluster, ObserveError};
 
@@ -78,7 +78,8 @@ impl FileSources<'_> {
         may_get_peer_key: bool,
     ) -> Result<SharedFiles, ObserveError> {
         let mut found = SharedFiles::default();
-        let [issued, others] = lacking_for_member(&self.member.node, setup)?;
+        let lost = LostMemberFiles::find(&self.member.node, setup)?;
+        let issued = &lost.issued;
         let mut shared = setup.shared_files();
         shared.extend(
             setup
@@ -87,7 +88,7 @@ impl FileSources<'_> {
                 .chain(setup.separate_peer_ca())
                 .map(Path::to_owned),
         );
-        for path in BTreeSet::from_iter(issued.iter().chain(&others)) {
+        for path in &lost.all() {
             let is_found = shared.contains(path) && self.add(&mut found, setup, path)?;
             // The certificate of the CA that signs comes with the member's own ones.
             let is_issued = issued.contains(path) && setup.separate_peer_ca() != Some(path);

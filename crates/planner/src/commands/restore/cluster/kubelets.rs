@@ -1,0 +1,67 @@
+//! Brings back the nodes that have joined after the snapshot.
+//!
+//! A kubelet registers its Node only when it starts. If a restore takes that Node away, the kubelet
+//! stops all its pods and stays outside the cluster until it is restarted.
+
+use etcdha_inventory::restoring::{ObservedKubelet, Registration};
+use etcdha_model::some_of;
+use etcdha_plan::{Action, RestartProgram, Starter, Step, WaitLease};
+
+use super::ClusterRestore;
+use crate::commands::apply::clients::api_of;
+use crate::commands::apply::newcomers::successor::take_over;
+
+/// Returns the steps that follow the start of the apiservers.
+pub(super) fn steps<'a>(
+    request: &ClusterRestore,
+    kubelets: impl IntoIterator<Item = &'a ObservedKubelet>,
+) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for kubelet in kubelets {
+        let Registration::Missing(processes) = &kubelet.registration else {
+            continue;
+        };
+        let restart = RestartProgram {
+            program: "kubelet".to_owned(),
+            starter: Starter::Unit("kubelet".to_owned()),
+            old: processes.clone(),
+            in_place: true,
+        };
+        steps.push(Step::new(&kubelet.name, Action::RestartProgram(restart)));
+        let mut masters = request.spec.control_planes();
+        if let Some(master) = masters.find(|it| it.name == kubelet.name) {
+            let api = api_of(&request.spec, master, &master.name);
+            let mark = take_over(&api, &kubelet.node, &serde_json::Value::Null);
+            let wait = WaitLease {
+                api,
+                program: "kubelet".to_owned(),
+                node: Some(kubelet.node.clone()),
+                deadline_seconds: request.wait_seconds,
+            };
+            steps.push(Step::new(&kubelet.name, Action::WaitLease(wait)));
+            steps.push(Step::new(&kubelet.name, Action::MarkMaster(mark)));
+        }
+    }
+    steps
+}
+
+/// Returns what the plan says about these nodes.
+pub(super) fn notes(kubelets: &[ObservedKubelet]) -> Vec<String> {
+    let names = |is_wanted: fn(&Registration) -> bool| {
+        let wanted = kubelets.iter().filter(|it| is_wanted(&it.registration));
+        Some(some_of(wanted.map(|it| it.name.as_str()))).filter(|names| !names.is_empty())
+    };
+    let missing = names(|it| matches!(it, Registration::Missing(_))).map(|names| {
+        format!(
+            "The snapshot has no Node for {names}. A restart of the kubelet registers a new one, \
+             without the former pods, labels and taints."
+        )
+    });
+    let unknown = names(|it| *it == Registration::Unknown).map(|names| {
+        format!(
+            "The snapshot has no Node named {names}, and etcdha can't run programs there. After \
+             the restore, run on each such host: systemctl restart kubelet"
+        )
+    });
+    missing.into_iter().chain(unknown).collect()
+}

@@ -1,0 +1,434 @@
+//! Orders the steps of a cluster restore.
+//!
+//! First the new data is staged on every host, beside the old, while everything still runs. Then
+//! the apiservers and all members are stopped, their logs are checked for new writes, the data is
+//! swapped, and the members are started and verified. After that verification there is no rollback,
+//! because the apiservers are restarted one by one and clients write again.
+//!
+//! Every earlier step is planned even if a previous run has done it: a step that finds its work
+//! done changes nothing, and can still be undone.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::apiserver_manifest::{ApiserverManifest, FoundManifest};
+use etcdha_inventory::restoring::{ObservedApiserver, ObservedMember, Restoring};
+use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd, MemberSupervisor};
+use etcdha_manifest::patch::{Edit, patch};
+use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
+use etcdha_model::{ClusterId, NodeName, Refusal, RefusalId};
+use etcdha_plan::{
+    Action, ApiserverTarget, DataSwap, Plan, RestoredCluster, SetService, StageData, StartPod,
+    StartService, Step, StopPod, StopService, Target, VerifyRestored, VerifyWriteThrough,
+    WaitApiserver, WaitRestored, WaitStopped,
+};
+
+use super::loss::Comparison;
+use super::notes::{checked, headline, notes, old_data_dirs};
+use super::preflight::{self, Revisions};
+use super::stages::{
+    ensure_backup_path_free, ensure_free_space, ids, restored_members, stages, validated_snapshot,
+};
+use super::{COMMAND, ClusterRestore, access, bootstrap_guard, encryption, kubelets, late_writes};
+use crate::guards::known::require_present;
+
+/// A plan, and the cluster that results from applying it.
+#[derive(Clone, Debug)]
+pub struct PlannedRestore {
+    /// The plan; empty if the cluster already runs from this snapshot.
+    pub plan: Plan,
+    /// The restored cluster.
+    pub cluster: RestoredCluster,
+    /// Old data directories by node, apart from those that this plan sets aside.
+    pub old_data_dirs: Vec<(NodeName, PathBuf)>,
+    /// The keys of the v2 API that only the replaced data has.
+    pub dropped_v2_keys: Vec<String>,
+    /// The names of the Nodes that must report to the restored cluster.
+    pub nodes: Vec<String>,
+    /// When the restore was verified, if it was.
+    pub verified_at: Option<jiff::Timestamp>,
+}
+
+/// Plans the restore, or refuses it.
+///
+/// # Errors
+/// A [`Refusal`] if the snapshot can't be trusted, a host is not ready, or more data would be lost
+/// than the operator has accepted.
+pub fn plan(request: &ClusterRestore, inventory: &Inventory) -> Result<PlannedRestore, Refusal> {
+    let observed = require_present(&inventory.restoring, "what the restore would replace")?;
+    let snapshot = validated_snapshot(request, observed)?;
+    preflight::check_hosts(request, observed)?;
+    let stages = stages(request, observed, snapshot)?;
+    let ids = ids(&stages)?;
+    let Some(expected_hash) = &observed.snapshot.expected_hash else {
+        let what = format!("{}: its keys can't be read", request.snapshot.display());
+        let fix = "use another snapshot: etcdha snapshot verify shows all that is wrong";
+        return Err(Refusal::new(RefusalId::SnapshotDamaged, what, fix));
+    };
+    let revisions = Revisions {
+        snapshot: snapshot.summary.revision,
+        first: expected_hash.current_revision,
+    };
+    let mut cluster = RestoredCluster {
+        cluster_id: ids.first().map_or(ClusterId(0), |ids| ids.cluster),
+        members: restored_members(observed, &stages, &ids),
+        snapshot_sha256: snapshot.sha256.clone(),
+        first_revision: revisions.first,
+        hash_kv: expected_hash.hash,
+        deadline_seconds: request.wait_seconds,
+    };
+    let is_verified = is_verified(observed, cluster.cluster_id);
+    let mut notes = notes(request, observed, snapshot, &cluster, is_verified);
+    let comparison = Comparison::new(request, observed, revisions.snapshot, cluster.cluster_id);
+    if is_verified {
+        preflight::ensure_not_restored_before(request, observed, cluster.cluster_id)?;
+        // A member that was replaced since has another ID.
+        for (member, seen) in cluster.members.iter_mut().zip(&observed.members) {
+            member.id = preflight::id_in(seen, cluster.cluster_id).unwrap_or(member.id);
+        }
+    } else {
+        let users = observed.snapshot.users.as_ref();
+        access::ensure_snapshot_knows_user(users, observed.user.as_deref())?;
+        let keys = &snapshot.summary.encryption_keys;
+        notes.extend(encryption::check(request, observed, keys)?);
+        preflight::ensure_apiservers_can_start(request, inventory)?;
+        notes.extend(preflight::check_quotas(
+            request,
+            observed,
+            snapshot.summary.used_bytes,
+        )?);
+        preflight::ensure_beyond_earlier_restores(observed, revisions)?;
+        comparison.ensure_other_state()?;
+        preflight::check_running_cluster(request, observed, &ids, revisions, &comparison)?;
+        notes.extend(comparison.ensure_own_data()?);
+        notes.extend(kubelets::notes(&observed.kubelets));
+        ensure_free_space(request, observed, snapshot, &stages)?;
+        ensure_backup_path_free(observed, &stages, &ids)?;
+    }
+    let builder = Builder {
+        request,
+        observed,
+        cluster: &cluster,
+        stages: &stages,
+        revision: revisions.snapshot,
+    };
+    let steps = if is_verified {
+        builder.remaining()
+    } else {
+        builder.all()
+    }?;
+    Ok(PlannedRestore {
+        plan: Plan {
+            command: COMMAND.into(),
+            headline: headline(request, stages.len()),
+            replacement: comparison.replacement().filter(|_| !is_verified),
+            checked: checked(observed, snapshot),
+            notes,
+            steps,
+            ..Plan::default()
+        },
+        old_data_dirs: old_data_dirs(observed),
+        dropped_v2_keys: observed.dropped_v2_keys(cluster.cluster_id),
+        nodes: Vec::from_iter(observed.kubelets.iter().map(|it| it.node.clone())),
+        verified_at: verified_at(observed, cluster.cluster_id),
+        cluster,
+    })
+}
+
+fn verified_at(observed: &Restoring, cluster_id: ClusterId) -> Option<jiff::Timestamp> {
+    let marks = observed.members.iter().filter_map(|m| m.mark.as_ref());
+    let own = marks.filter(|mark| mark.cluster_id == cluster_id);
+    own.map(|mark| mark.proven_at).min()
+}
+
+pub(super) fn pod(member: &ObservedMember) -> Option<&EtcdPod> {
+    match &member.supervisor {
+        Some(MemberSupervisor::Pod(FoundEtcd::One(pod))) => Some(pod),
+        _ => None,
+    }
+}
+
+/// True if this restore's members were already verified: a marker says so or, if the markers were
+/// lost, they serve and nothing is set aside.
+fn is_verified(observed: &Restoring, cluster_id: ClusterId) -> bool {
+    if verified_at(observed, cluster_id).is_some() {
+        return true;
+    }
+    let mut running = observed.running.iter();
+    let serves = running.any(|member| member.cluster_id == cluster_id && member.has_quorum);
+    let is_set_aside = observed
+        .apiservers
+        .iter()
+        .any(|apiserver| apiserver.is_set_aside)
+        || observed
+            .members
+            .iter()
+            .filter_map(pod)
+            .any(|pod| pod.is_set_aside);
+    serves && !is_set_aside
+}
+
+struct Builder<'a> {
+    request: &'a ClusterRestore,
+    observed: &'a Restoring,
+    cluster: &'a RestoredCluster,
+    stages: &'a [StageData],
+    /// The snapshot's revision.
+    revision: i64,
+}
+
+impl Builder<'_> {
+    fn members(&self) -> impl Iterator<Item = (&ObservedMember, &StageData)> {
+        self.observed.members.iter().zip(self.stages)
+    }
+
+    fn apiservers(
+        &self,
+    ) -> impl Iterator<Item = (&ObservedApiserver, &ApiserverManifest, &ApiserverTarget)> {
+        self.observed
+            .apiservers
+            .iter()
+            .filter_map(|seen| match (&seen.manifest, &seen.target) {
+                (FoundManifest::One(manifest), Some(target)) => {
+                    Some((seen, manifest.as_ref(), target))
+                }
+                _ => None,
+            })
+    }
+
+    /// Plans the whole restore.
+    fn all(&self) -> Result<Vec<Step>, Refusal> {
+        let mut steps = Vec::new();
+        for (member, stage) in self.members() {
+            let stage = Action::StageData(Box::new(stage.clone()));
+            steps.push(Step::new(&member.name, stage).independent());
+        }
+        for (seen, manifest, _) in self.apiservers() {
+            let stop = stop_pod(&manifest.path, manifest.mode, &manifest.text, None);
+            steps.push(Step::new(&seen.name, stop));
+        }
+        let targets: Vec<_> = self
+            .apiservers()
+            .map(|(.., target)| target.clone())
+            .collect();
+        if !targets.is_empty() {
+            steps.push(Step::new(
+                Target::Cluster,
+                self.wait_stopped(targets, Vec::new()),
+            ));
+        }
+        for (member, stage) in self.members() {
+            let before = stage.swap.data_dir.before.as_path();
+            let stop = match (&member.supervisor, pod(member)) {
+                (_, Some(pod)) => stop_pod(&pod.path, pod.mode, &pod.text, Some(before)),
+                (
+                    Some(MemberSupervisor::Service {
+                        unit, is_managed, ..
+                    }),
+                    _,
+                ) => set_service(unit, *is_managed, false),
+                _ => continue,
+            };
+            steps.push(Step::new(&member.name, stop).independent());
+        }
+        let swaps = self.members();
+        let swaps = swaps.map(|(member, stage)| (member.name.clone(), stage.swap.clone()));
+        steps.push(Step::new(
+            Target::Cluster,
+            self.wait_stopped(Vec::new(), swaps.collect()),
+        ));
+        if !self.request.replace_running {
+            let check = late_writes::check(self.request, self.observed, self.stages, self.revision);
+            steps.push(Step::new(Target::Cluster, Action::VerifyNoWrites(check)));
+        }
+        steps.extend(bootstrap_guard::unit_steps(self.observed));
+        for (member, stage) in self.members() {
+            let swap = Action::SwapData(Box::new(stage.swap.clone()));
+            steps.push(Step::new(&member.name, swap));
+        }
+        for (member, stage) in self.members() {
+            let start = match (&member.supervisor, pod(member)) {
+                (_, Some(pod)) => Action::StartPod(StartPod {
+                    path: pod.path.clone(),
+                    mode: pod.mode,
+                    contents: with_next_attempt(&member.name, &bootstrap_guard::manifest(pod))?,
+                    member: Some(Box::new(stage.swap.clone())),
+                }),
+                (
+                    Some(MemberSupervisor::Service {
+                        unit, is_managed, ..
+                    }),
+                    _,
+                ) => set_service(unit, *is_managed, true),
+                _ => continue,
+            };
+            steps.push(Step::new(&member.name, start).independent());
+        }
+        steps.push(Step::new(Target::Cluster, self.wait_restored()));
+        steps.push(Step::new(
+            Target::Cluster,
+            Action::ProveRestored(VerifyRestored {
+                cluster: self.cluster.clone(),
+            }),
+        ));
+        self.restart_apiservers(&mut steps, true)?;
+        steps.extend(bootstrap_guard::kubeadm_step(self.request, self.observed));
+        steps.extend(kubelets::steps(self.request, &self.observed.kubelets));
+        Ok(steps)
+    }
+
+    /// Plans what remains after the members were verified.
+    fn remaining(&self) -> Result<Vec<Step>, Refusal> {
+        let mut steps = Vec::new();
+        for (member, _) in self.members() {
+            // Started like an apiserver: it keeps running whatever fails later.
+            let aside = pod(member).filter(|pod| pod.is_set_aside);
+            if let Some(pod) = aside {
+                let start = Action::StartPod(StartPod {
+                    path: pod.path.clone(),
+                    mode: pod.mode,
+                    contents: with_next_attempt(&member.name, &bootstrap_guard::manifest(pod))?,
+                    member: None,
+                });
+                steps.push(Step::new(&member.name, start));
+            }
+        }
+        let is_ours = |name: &NodeName| {
+            let mut running = self.observed.running.iter();
+            running.any(|member| {
+                member.name == *name
+                    && member.cluster_id == self.cluster.cluster_id
+                    && member.has_quorum
+            })
+        };
+        let has_marker = |member: &ObservedMember| {
+            let mark = member.mark.as_ref();
+            mark.is_some_and(|mark| mark.cluster_id == self.cluster.cluster_id)
+        };
+        let members = &self.observed.members;
+        let is_settled = members.iter().all(|m| is_ours(&m.name) && has_marker(m));
+        let mut restarts = Vec::new();
+        self.restart_apiservers(&mut restarts, false)?;
+        if !is_settled || !restarts.is_empty() {
+            steps.push(Step::new(Target::Cluster, self.wait_restored()));
+        }
+        if !is_settled {
+            steps.push(Step::new(
+                Target::Cluster,
+                Action::ProveRestored(VerifyRestored {
+                    cluster: self.cluster.clone(),
+                }),
+            ));
+        }
+        let updates_kubeadm = !restarts.is_empty() || self.observed.kubeadm_lacks_state;
+        steps.extend(restarts);
+        steps.extend(
+            bootstrap_guard::kubeadm_step(self.request, self.observed).filter(|_| updates_kubeadm),
+        );
+        let kubelets = self.observed.kubelets.iter();
+        steps.extend(kubelets::steps(
+            self.request,
+            kubelets.filter(|it| !it.has_node_now),
+        ));
+        Ok(steps)
+    }
+
+    fn wait_restored(&self) -> Action {
+        let running = self.observed.running.iter();
+        let served = running.filter(|it| it.has_quorum && it.cluster_id != self.cluster.cluster_id);
+        Action::WaitRestored(WaitRestored {
+            cluster: self.cluster.clone(),
+            served_before: Some(served.map(|member| member.name.clone()).collect()),
+        })
+    }
+
+    fn wait_stopped(
+        &self,
+        apiservers: Vec<ApiserverTarget>,
+        members: Vec<(NodeName, DataSwap)>,
+    ) -> Action {
+        Action::WaitStopped(WaitStopped {
+            apiservers,
+            members,
+            deadline_seconds: self.request.wait_seconds,
+        })
+    }
+
+    /// Restarts the apiservers one at a time. The next one follows once a write through the
+    /// previous one was seen in etcd.
+    fn restart_apiservers(&self, steps: &mut Vec<Step>, all: bool) -> Result<(), Refusal> {
+        let mut restarted: Vec<ApiserverTarget> = Vec::new();
+        for (seen, manifest, target) in self.apiservers() {
+            let is_running = !all && !seen.is_set_aside && seen.ready.is_ok();
+            if !is_running {
+                let etcd = manifest.settings.etcd.clone();
+                if all || seen.is_set_aside {
+                    let start = Action::StartPod(StartPod {
+                        path: manifest.path.clone(),
+                        mode: manifest.mode,
+                        contents: with_next_attempt(&seen.name, &manifest.text)?,
+                        member: None,
+                    });
+                    steps.push(Step::new(&seen.name, start));
+                }
+                let wait = Action::WaitApiserver(WaitApiserver {
+                    target: Box::new(target.clone()),
+                    etcd: etcd.clone(),
+                    file: manifest.path.clone(),
+                    deadline_seconds: self.request.wait_seconds,
+                });
+                steps.push(Step::new(&seen.name, wait));
+                let verify = Action::ProveWriteThrough(VerifyWriteThrough {
+                    target: Box::new(target.clone()),
+                    others: restarted.clone(),
+                    etcd,
+                    is_same_manifest: true,
+                });
+                steps.push(Step::new(&seen.name, verify));
+            }
+            restarted.insert(0, target.clone());
+        }
+        Ok(())
+    }
+}
+
+fn set_service(unit: &str, is_managed: bool, runs: bool) -> Action {
+    match (is_managed, runs) {
+        (true, _) => Action::SetService(SetService {
+            unit: unit.to_owned(),
+            runs,
+            at_boot: false,
+        }),
+        (false, true) => Action::StartService(StartService {
+            commands: vec![format!("systemctl start {unit}")],
+        }),
+        (false, false) => Action::StopService(StopService {
+            commands: vec![format!("systemctl stop {unit}")],
+        }),
+    }
+}
+
+fn stop_pod(path: &Path, mode: u32, text: &str, old_data: Option<&Path>) -> Action {
+    Action::StopPod(StopPod {
+        path: path.to_owned(),
+        mode,
+        contents: text.to_owned(),
+        old_data: old_data.map(Path::to_owned),
+    })
+}
+
+/// Increments the attempt annotation. A static pod's UID is a hash of its manifest, and the kubelet
+/// remembers how often a pod has crashed. After a disaster it has, so the kubelet would back off
+/// for up to five minutes.
+fn with_next_attempt(name: &NodeName, text: &str) -> Result<String, Refusal> {
+    let attempt = attempt_of(text).unwrap_or(1).saturating_add(1);
+    let edit = Edit::SetAnnotation {
+        key: ATTEMPT_ANNOTATION.to_owned(),
+        value: attempt.to_string(),
+    };
+    patch(text, &[edit]).map_err(|error| {
+        let what = format!("a manifest of {name} can't be marked as another attempt: {error}");
+        let fix = "give its metadata annotations of one line each";
+        Refusal::new(RefusalId::ManifestNotEditable, what, fix)
+    })
+}

@@ -1,0 +1,264 @@
+//! Names the repair that loses least. `restore`, `recover` and `doctor` all ask here.
+//!
+//! The repairs are tried in the order of what they lose. Lost files, a member that is replaced and
+//! members that are started lose nothing. A recovery keeps whatever is on the disks. Only if no disk has
+//! any write is the backup the best that is left.
+//!
+//! Invariant: a host that can't be reached may have the newest data, so it never counts as empty.
+
+use std::path::PathBuf;
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::matching::is_listed_as;
+use etcdha_inventory::remains::{FoundData, MemberData, StartFiles};
+use etcdha_model::{ClusterSpec, NodeName, Refusal, Topology, shell_word};
+
+use super::data;
+use super::hosts::{Hosts, Member};
+use super::lost_files::{Losses, RepairScope};
+use crate::findings::Fix;
+
+/// What brings a cluster back with the fewest lost writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// etcd has a quorum, and no host that was reached has lost anything.
+    Nothing,
+    /// Hosts have their data, but lack files.
+    PutFilesBack,
+    /// The others have a quorum, and these members have lost their data.
+    Replace(Vec<NodeName>),
+    /// A majority has its data and its files. These members of it do not run.
+    Start(Vec<NodeName>),
+    /// A member has no data where it is expected, but in another directory.
+    UseMovedData {
+        node: NodeName,
+        expected: PathBuf,
+        found: Box<FoundData>,
+    },
+    /// This member runs a cluster of its own, and the data of the former one is on other hosts.
+    SetEmptyStartAside(NodeName),
+    /// Too few members can start, but disks have writes. These hosts lack the files to take part.
+    Recover { without: Vec<NodeName> },
+    /// This host has data, but no host has the files to run a member.
+    RebuildFromDisks { node: NodeName, directory: PathBuf },
+    /// No host that was reached has data, but these may.
+    ReachHosts(Vec<NodeName>),
+    /// Only the backup has the data, or the files of the masters.
+    UseBackup,
+}
+
+/// Names the repair for a cluster. It needs `Part::Remains`.
+///
+/// # Errors
+/// A host that was reached could not be read.
+pub fn least_loss(inventory: &Inventory) -> Result<Repair, Refusal> {
+    let hosts = Hosts::of(inventory)?;
+    if hosts
+        .marker_of_present_data()
+        .is_some_and(|marker| !marker.has_served)
+    {
+        return Ok(Repair::UseBackup);
+    }
+    if let Some(repair) = for_lost_masters(&hosts) {
+        return Ok(repair);
+    }
+    if Losses::of(inventory, RepairScope::default())?.are_certain() || lacks_external_files(&hosts)
+    {
+        return Ok(Repair::PutFilesBack);
+    }
+    // The quorum may be that of a member which has started empty.
+    let serves_alone = hosts.view.is_some_and(|view| view.members.len() == 1);
+    if let Some(alone) = hosts
+        .started_empty()
+        .filter(|_| serves_alone || !hosts.has_quorum())
+    {
+        return Ok(Repair::SetEmptyStartAside(alone.name()));
+    }
+    if hosts.has_quorum() {
+        let lost = members_to_replace(&hosts);
+        return Ok(if lost.is_empty() {
+            Repair::Nothing
+        } else {
+            Repair::Replace(lost)
+        });
+    }
+    Ok(without_quorum(&hosts))
+}
+
+/// Returns the repair for masters that are all lost while their external etcd runs.
+fn for_lost_masters(hosts: &Hosts<'_>) -> Option<Repair> {
+    let are_all_seen = hosts.masters().count() == hosts.spec.control_planes().count();
+    if !hosts.has_separate_masters() || !are_all_seen || hosts.is_any_master_set_up() {
+        return None;
+    }
+    // A master that has only lost /etc/kubernetes is rebuilt too, because it has no data to keep.
+    let running = Vec::from_iter(hosts.holders().filter(|it| it.left.runs));
+    // etcdha's own certificate may be lost with the masters, so the processes count as well.
+    if !hosts.has_quorum() && !hosts.are_majority(&running) {
+        return None;
+    }
+    let lost = hosts
+        .members()
+        .filter(|it| it.left.data != MemberData::Intact);
+    let lost = Vec::from_iter(lost.map(|it| it.name()));
+    Some(if lost.is_empty() {
+        Repair::UseBackup
+    } else {
+        Repair::Replace(lost)
+    })
+}
+
+/// Returns true if a member outside the masters has its data, but lacks files that can be put back.
+fn lacks_external_files(hosts: &Hosts<'_>) -> bool {
+    hosts.holders().any(|member| {
+        hosts.spec.topology_of(member.spec) == Topology::External
+            && member.left.is_controlled
+            && member.left.owner.is_some()
+            && !member.left.has_all_files()
+    })
+}
+
+/// Returns the members that the cluster lists, that do not work, and whose hosts lack usable data.
+fn members_to_replace(hosts: &Hosts<'_>) -> Vec<NodeName> {
+    let listed = hosts.view.iter().flat_map(|view| &view.members);
+    let down = Vec::from_iter(listed.filter(|listed| !listed.is_healthy()));
+    let started_empty = hosts.started_empty().map(|it| it.name());
+    let lost = hosts.members().filter(|member| {
+        let has_lost_data =
+            member.left.data != MemberData::Intact || started_empty == Some(member.name());
+        has_lost_data
+            && down
+                .iter()
+                .any(|listed| is_listed_as(hosts.spec, member.spec, listed))
+    });
+    lost.map(|member| member.name()).collect()
+}
+
+fn without_quorum(hosts: &Hosts<'_>) -> Repair {
+    let can_start = |member: &Member<'_>| {
+        member.left.data == MemberData::Intact
+            && member.left.start_files == StartFiles::Present
+            && member.left.lost_files.is_empty()
+    };
+    let startable = Vec::from_iter(hosts.holders().filter(can_start));
+    if hosts.are_majority(&startable) {
+        let stopped = startable.iter().filter(|member| !member.left.runs);
+        return Repair::Start(stopped.map(Member::name).collect());
+    }
+    if let Some(moved) = moved_data(hosts) {
+        return moved;
+    }
+    if let Some(holder) = hosts.holders().next() {
+        let (complete, lacking): (Vec<_>, Vec<_>) =
+            hosts.members().partition(Member::can_be_restored);
+        if complete.is_empty() {
+            let directory = holder.left.directory.clone();
+            return Repair::RebuildFromDisks {
+                node: holder.name(),
+                directory,
+            };
+        }
+        let without = lacking.iter().map(Member::name).collect();
+        return Repair::Recover { without };
+    }
+    if hosts.unreachable.is_empty() {
+        return Repair::UseBackup;
+    }
+    Repair::ReachHosts(hosts.unreachable.iter().map(|it| it.name.clone()).collect())
+}
+
+/// Returns [`Repair::UseMovedData`] for the first member that has its data only in another directory.
+pub(crate) fn moved_data(hosts: &Hosts<'_>) -> Option<Repair> {
+    let mut without_data = hosts.members().filter(|member| !member.left.has_writes());
+    without_data.find_map(|member| {
+        let found = data::latest_own(hosts.spec, member.spec, &member.left.found)?;
+        Some(Repair::UseMovedData {
+            node: member.name(),
+            expected: member.left.directory.clone(),
+            found: Box::new(found.clone()),
+        })
+    })
+}
+
+impl Repair {
+    /// Returns what the operator has to do for this repair, unless that is nothing.
+    pub fn advice(&self, spec: &ClusterSpec) -> Option<Fix> {
+        let restore = restore_command(spec);
+        Some(match self {
+            Self::Nothing => return None,
+            Self::PutFilesBack => Fix::action(format!("{restore} --files-only")),
+            Self::Replace(names) => {
+                let commands = names
+                    .iter()
+                    .map(|name| format!("etcdha member replace {name}"));
+                Fix::action(Vec::from_iter(commands).join(" and "))
+            }
+            Self::Start(names) if names.is_empty() => Fix::action("etcdha recover rescued.db")
+                .when("if no majority of the members comes back"),
+            Self::Start(names) => Fix::action(format!(
+                "start etcd on {}; if it does not start: etcdha recover rescued.db",
+                listed(names, ", ")
+            )),
+            Self::UseMovedData {
+                node,
+                expected,
+                found,
+            } => {
+                let (expected, found) = (expected.display(), found.directory.display());
+                Fix::action(format!(
+                    "on {node}, stop etcd and put {found}/member in the place of {expected}/member, then: {restore}"
+                ))
+            }
+            Self::SetEmptyStartAside(name) => {
+                let command = format!("etcdha recover rescued.db --started-empty {name}");
+                Fix::action(command).when(format!("if {name} has started on an empty disk"))
+            }
+            Self::Recover { without } => {
+                let mut command = "etcdha recover rescued.db".to_owned();
+                if !without.is_empty() {
+                    command += &format!(" --without {}", listed(without, ","));
+                }
+                Fix::action(command).when("if no majority of the members comes back")
+            }
+            Self::RebuildFromDisks { .. } => Fix::action(format!(
+                "save what is on the disks: etcdha recover rescued.db --save-only; move the members' \
+                 data directories away, and run kubeadm reset on each master that is set up; then: \
+                 etcdha restore rescued.db --files-from {} --identity FILE",
+                backup_location(spec)
+            )),
+            Self::ReachHosts(names) => {
+                let remaining = spec.etcd_members().any(|it| !names.contains(&it.name));
+                let (names, commas) = (listed(names, ", "), listed(names, ","));
+                let flag = if remaining {
+                    format!("--without {commas}")
+                } else {
+                    "--member NAME=ADDRESS".to_owned()
+                };
+                Fix::action(format!("{restore} {flag}"))
+                    .when(format!("if {names} can't be brought back"))
+            }
+            Self::UseBackup => Fix::action(restore),
+        })
+    }
+}
+
+pub(crate) fn listed(names: &[NodeName], separator: &str) -> String {
+    Vec::from_iter(names.iter().map(NodeName::as_str)).join(separator)
+}
+
+fn backup_location(spec: &ClusterSpec) -> String {
+    let declared = spec.backup.as_ref().map(|backup| backup.location.join(""));
+    declared.map_or("BACKUP".to_owned(), |location| {
+        shell_word(location.to_string())
+    })
+}
+
+/// Returns the command that restores the backup which the cluster file declares.
+pub fn restore_command(spec: &ClusterSpec) -> String {
+    let is_plain = spec
+        .backup
+        .as_ref()
+        .is_some_and(|backup| backup.recipients.is_empty());
+    let identity = if is_plain { "" } else { " --identity FILE" };
+    format!("etcdha restore {}{identity}", backup_location(spec))
+}
