@@ -1,63 +1,48 @@
 //! The effect of steps on certificates, and on the programs that read them.
 
-use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD};
-use etcdha_inventory::issuance::{CaState, Issuance};
+use etcdha_inventory::issuance::CaState;
 use etcdha_inventory::{Fact, Inventory, PairState};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_plan::{Action, ReplaceCertificates, StoreCa, StorePart};
+use etcdha_plan::{InstallCa, MakeLeaves, ReplaceCertificates, StoreCa, StorePart};
 
-pub(super) fn apply(inventory: &mut Inventory, node: Option<&NodeName>, action: &Action) {
+pub(super) fn make_ca(inventory: &mut Inventory) {
     if let Some(issuance) = inventory.issuance.known_mut() {
-        issue(issuance, action);
-    }
-    if let Action::StoreCa(store) = action {
-        store_ca(inventory, store);
-    }
-    let Some((found, node)) = inventory.certificate_use.known_mut().zip(node) else {
-        return;
-    };
-    match action {
-        Action::ReplaceCertificates(replace) => replace_files(found, node, replace),
-        Action::RestartProgram(restart) => restart_program(found, node, &restart.program),
-        Action::RestartMember(restart) => {
-            restart_program(found, node, ETCD);
-            if restart.apiserver.is_some() {
-                restart_program(found, node, APISERVER);
-            }
-        }
-        _ => {}
+        issuance.ca = CaState::Ready;
+        issuance.has_ca_certificate = true;
     }
 }
 
-fn issue(issuance: &mut Issuance, action: &Action) {
-    match action {
-        Action::MakeCa(_) => {
-            issuance.ca = CaState::Ready;
-            issuance.has_ca_certificate = true;
-        }
-        Action::MakeLeaves(make) => {
-            for node in &mut issuance.nodes {
-                for leaf in &mut node.leaves {
-                    let mut issued = make.leaves.iter();
-                    if issued.any(|new| new.on == node.on && new.cert_path == leaf.paths.cert) {
-                        leaf.state = PairState::Valid;
-                    }
-                }
+pub(super) fn make_leaves(inventory: &mut Inventory, make: &MakeLeaves) {
+    for node in inventory
+        .issuance
+        .known_mut()
+        .into_iter()
+        .flat_map(|it| &mut it.nodes)
+    {
+        for leaf in &mut node.leaves {
+            let mut issued = make.leaves.iter();
+            if issued.any(|new| new.on == node.on && new.cert_path == leaf.paths.cert) {
+                leaf.state = PairState::Valid;
             }
         }
-        Action::InstallCa(install) => {
-            for node in &mut issuance.nodes {
-                if install.targets.iter().any(|target| target.on == node.on) {
-                    node.has_ca = Ok(true);
-                }
-            }
-        }
-        _ => {}
     }
 }
 
-fn store_ca(inventory: &mut Inventory, store: &StoreCa) {
+pub(super) fn install_ca(inventory: &mut Inventory, install: &InstallCa) {
+    for node in inventory
+        .issuance
+        .known_mut()
+        .into_iter()
+        .flat_map(|it| &mut it.nodes)
+    {
+        if install.targets.iter().any(|target| target.on == node.on) {
+            node.has_ca = Ok(true);
+        }
+    }
+}
+
+pub(super) fn store_ca(inventory: &mut Inventory, store: &StoreCa) {
     let Some(state) = inventory.rotation_state.known_mut() else {
         return;
     };
@@ -81,7 +66,14 @@ fn store_ca(inventory: &mut Inventory, store: &StoreCa) {
     }
 }
 
-fn replace_files(found: &mut CertificateUse, node: &NodeName, replace: &ReplaceCertificates) {
+pub(super) fn replace_files(
+    inventory: &mut Inventory,
+    node: Option<&NodeName>,
+    replace: &ReplaceCertificates,
+) {
+    let Some((found, node)) = inventory.certificate_use.known_mut().zip(node) else {
+        return;
+    };
     // A step from a receipt has lost its certificates.
     let edits = replace.edits.get().into_iter().flatten();
     for (path, [_, new]) in replace.paths.iter().zip(edits) {
@@ -99,7 +91,10 @@ fn replace_files(found: &mut CertificateUse, node: &NodeName, replace: &ReplaceC
     }
 }
 
-fn restart_program(found: &mut CertificateUse, node: &NodeName, name: &str) {
+pub(super) fn restart_program(inventory: &mut Inventory, node: Option<&NodeName>, name: &str) {
+    let Some((found, node)) = inventory.certificate_use.known_mut().zip(node) else {
+        return;
+    };
     for ((on, own_name), program) in &mut found.programs {
         if on == node && *own_name == name {
             let (pid, started) = program.processes.first().copied().unwrap_or_default();

@@ -3,71 +3,86 @@
 use std::path::Path;
 
 use etcdha_inventory::apiserver_manifest::FoundManifest;
-use etcdha_inventory::joining::{CaFileState, DataDirState, JoiningHost, PortState};
+use etcdha_inventory::joining::{CaFileState, DataDirState, Joining, JoiningHost, PortState};
 use etcdha_inventory::{Fact, InstalledMember, Inventory, PairState};
 use etcdha_model::NodeName;
-use etcdha_plan::{Action, FileExpectation, Repoint, RetireMember, Supervisor};
+use etcdha_plan::{FileExpectation, JoinTarget, Repoint, RetireMember, Supervisor, WriteFile};
 
 use crate::member_files::{etcd_manifest, supervisor_file};
 
-/// Gives a host that joins the files and the data that a step leaves there.
-pub(super) fn prepare(inventory: &mut Inventory, node: Option<&NodeName>, action: &Action) {
-    let Some((spec, view)) = inventory.declared.as_ref().zip(inventory.etcd.known()) else {
-        return;
-    };
-    let mut hosts = inventory
-        .joining
-        .known_mut()
-        .into_iter()
-        .flat_map(|joining| &mut joining.hosts);
-    let Some((host, member)) = hosts
+fn new_host<'a>(
+    joining: &'a mut Fact<Joining>,
+    node: Option<&NodeName>,
+) -> Option<&'a mut JoiningHost> {
+    joining
+        .known_mut()?
+        .hosts
+        .iter_mut()
         .find(|host| Some(&host.name) == node)
-        .and_then(|host| {
-            let member = spec.member(&host.name)?;
-            Some((host, member))
-        })
+}
+
+pub(super) fn give_ca(inventory: &mut Inventory, node: Option<&NodeName>) {
+    if let Some(host) = new_host(&mut inventory.joining, node) {
+        host.ca_file = CaFileState::Trusted;
+    }
+}
+
+pub(super) fn give_leaves(inventory: &mut Inventory, node: Option<&NodeName>) {
+    for (_, state) in new_host(&mut inventory.joining, node)
+        .into_iter()
+        .flat_map(|it| &mut it.certificates)
+    {
+        *state = PairState::Valid;
+    }
+}
+
+pub(super) fn write(inventory: &mut Inventory, node: Option<&NodeName>, file: &WriteFile) {
+    if let Some((spec, host)) = inventory
+        .declared
+        .as_ref()
+        .zip(new_host(&mut inventory.joining, node))
+        && spec
+            .member(&host.name)
+            .is_some_and(|member| file.path == supervisor_file(spec, member))
+    {
+        host.manifest = Some(file.contents.clone());
+    }
+}
+
+/// Gives a new host the data and the open ports of the learner that has started there.
+pub(super) fn catch_up(inventory: &mut Inventory, node: Option<&NodeName>, target: &JoinTarget) {
+    let Some((view, host)) = inventory
+        .etcd
+        .known()
+        .zip(new_host(&mut inventory.joining, node))
     else {
         return;
     };
-    match action {
-        Action::InstallCa(_) => host.ca_file = CaFileState::Trusted,
-        Action::MakeLeaves(_) => host
-            .certificates
-            .iter_mut()
-            .for_each(|(_, state)| *state = PairState::Valid),
-        Action::WriteFile(file) if file.path == supervisor_file(spec, member) => {
-            host.manifest = Some(file.contents.clone());
-        }
-        Action::WaitCaughtUp(wait) => {
-            let mut members = view.members.iter();
-            let Some(listed) =
-                members.find(|listed| listed.info.peer_urls.contains(&wait.member.peer_url))
-            else {
-                return;
+    let mut members = view.members.iter();
+    let Some(listed) = members.find(|listed| listed.info.peer_urls.contains(&target.peer_url))
+    else {
+        return;
+    };
+    host.data_dir = DataDirState::Member {
+        member_id: listed.info.id,
+        cluster_id: view.cluster_id,
+    };
+    for (_, state) in &mut host.ports {
+        *state = PortState::InUse;
+    }
+    let installed = inventory
+        .hosts
+        .iter_mut()
+        .find(|facts| facts.name == host.name);
+    if let Some(installed) = installed.and_then(|facts| facts.installed.known_mut()) {
+        installed.data_identity = Some((listed.info.id, view.cluster_id));
+        installed.has_data = true;
+        if let Some(text) = host.manifest.as_ref().filter(|_| host.service.is_none()) {
+            installed.supervisor = Supervisor::Manifest {
+                path: etcd_manifest(),
+                expect: FileExpectation::of_text(text),
             };
-            host.data_dir = DataDirState::Member {
-                member_id: listed.info.id,
-                cluster_id: view.cluster_id,
-            };
-            host.ports
-                .iter_mut()
-                .for_each(|(_, state)| *state = PortState::InUse);
-            let installed = inventory
-                .hosts
-                .iter_mut()
-                .find(|facts| facts.name == host.name);
-            if let Some(installed) = installed.and_then(|facts| facts.installed.known_mut()) {
-                installed.data_identity = Some((listed.info.id, view.cluster_id));
-                installed.has_data = true;
-                if let Some(text) = host.manifest.as_ref().filter(|_| host.service.is_none()) {
-                    installed.supervisor = Supervisor::Manifest {
-                        path: etcd_manifest(),
-                        expect: FileExpectation::of_text(text),
-                    };
-                }
-            }
         }
-        _ => {}
     }
 }
 

@@ -7,8 +7,8 @@ use etcdha_inventory::etcd::{
 };
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::Revision;
-use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId};
-use etcdha_plan::{Action, JoinTarget, MoveLeader};
+use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId, NodeName};
+use etcdha_plan::{JoinTarget, MoveLeader, RemoveMember, RetireMember};
 
 use super::STARTING;
 
@@ -23,74 +23,90 @@ pub(super) enum Start {
     ExpelsOthers,
 }
 
-pub(super) fn apply(inventory: &mut Inventory, action: &Action) {
+pub(super) fn add_learner(inventory: &mut Inventory, member: &JoinTarget) {
+    if let Some(view) = inventory.etcd.known_mut() {
+        learner(view, member);
+    }
+}
+
+pub(super) fn join(inventory: &mut Inventory, member: &JoinTarget, is_learner: bool) {
+    if let Some(view) = inventory.etcd.known_mut() {
+        start_learner(view, inventory.declared.as_ref(), member, is_learner);
+    }
+}
+
+pub(super) fn remove(inventory: &mut Inventory, remove: &RemoveMember) {
+    if let Some(runs) = inventory.runs.known_mut() {
+        runs.removals
+            .uncleaned
+            .extend(remove.name.parse::<NodeName>());
+    }
     let Some(view) = inventory.etcd.known_mut() else {
         return;
     };
-    let spec = inventory.declared.as_ref();
-    match action {
-        Action::AddLearner(add) => drop(learner(view, &add.member)),
-        Action::WaitCaughtUp(wait) => start_learner(view, spec, &wait.member, true),
-        Action::Promote(promote) => start_learner(view, spec, &promote.member, false),
-        Action::RemoveMember(remove) => {
-            view.members.retain(|member| member.info.id != remove.id);
-            view.alarms.retain(|alarm| alarm.member != remove.id);
-            for stored in inventory
-                .hosts
-                .iter_mut()
-                .filter_map(|host| host.database.known_mut())
-            {
-                stored.members.retain(|member| member.id != remove.id.0);
-                if let Some(raft) = &mut stored.raft {
-                    raft.voters.retain(|id| *id != remove.id.0);
-                    raft.learners.retain(|id| *id != remove.id.0);
-                }
-            }
-            for list in view
-                .members
-                .iter_mut()
-                .filter_map(|member| member.evidence.own_list.as_mut())
-            {
-                list.retain(|entry| entry.id != remove.id);
-            }
+    view.members.retain(|member| member.info.id != remove.id);
+    view.alarms.retain(|alarm| alarm.member != remove.id);
+    for stored in inventory
+        .hosts
+        .iter_mut()
+        .filter_map(|host| host.database.known_mut())
+    {
+        stored.members.retain(|member| member.id != remove.id.0);
+        if let Some(raft) = &mut stored.raft {
+            raft.voters.retain(|id| *id != remove.id.0);
+            raft.learners.retain(|id| *id != remove.id.0);
         }
-        Action::RetireMember(retire) => {
-            for other in &mut view.others {
-                other
-                    .endpoints
-                    .retain(|url| url.0.host != retire.peer_url.0.host);
-            }
-            view.others.retain(|other| !other.endpoints.is_empty());
-        }
-        Action::MoveLeader(transfer) => move_leader(view, transfer),
-        Action::Compact(compact) => {
-            if let Some(history) = inventory.etcd_details.history.known_mut() {
-                history.compacted_to = Some(Revision(compact.revision));
-            }
-        }
-        Action::Defragment(defragment) => {
-            for status in statuses(view).filter(|status| status.member_id == defragment.id) {
-                status.db_size = status.db_in_use;
-            }
-        }
-        Action::Disarm(disarm) => {
-            view.alarms
-                .retain(|alarm| !disarm.kinds.contains(&alarm.kind));
-            for status in statuses(view) {
-                status
-                    .errors
-                    .retain(|error| !disarm.kinds.iter().any(|kind| error.contains(kind)));
-            }
-        }
-        Action::EnableDowngrade(downgrade) => {
-            let (major, minor) = downgrade.release.minor();
-            for status in statuses(view) {
-                status.downgrade = Some(format!("{major}.{minor}.0"));
-            }
-            set_cluster_version(inventory, (major, minor));
-        }
-        _ => {}
     }
+    for list in view
+        .members
+        .iter_mut()
+        .filter_map(|member| member.evidence.own_list.as_mut())
+    {
+        list.retain(|entry| entry.id != remove.id);
+    }
+}
+
+pub(super) fn retire(inventory: &mut Inventory, retire: &RetireMember) {
+    if let Some(view) = inventory.etcd.known_mut() {
+        for other in &mut view.others {
+            other
+                .endpoints
+                .retain(|url| url.0.host != retire.peer_url.0.host);
+        }
+        view.others.retain(|other| !other.endpoints.is_empty());
+    }
+}
+
+pub(super) fn compact(inventory: &mut Inventory, revision: i64) {
+    if let Some(history) = inventory.etcd_details.history.known_mut() {
+        history.compacted_to = Some(Revision(revision));
+    }
+}
+
+pub(super) fn defragment(inventory: &mut Inventory, id: MemberId) {
+    let all = inventory.etcd.known_mut().into_iter().flat_map(statuses);
+    for status in all.filter(|status| status.member_id == id) {
+        status.db_size = status.db_in_use;
+    }
+}
+
+pub(super) fn disarm(inventory: &mut Inventory, kinds: &[String]) {
+    if let Some(view) = inventory.etcd.known_mut() {
+        view.alarms.retain(|alarm| !kinds.contains(&alarm.kind));
+        for status in statuses(view) {
+            status
+                .errors
+                .retain(|error| !kinds.iter().any(|kind| error.contains(kind)));
+        }
+    }
+}
+
+pub(super) fn enable_downgrade(inventory: &mut Inventory, release: &EtcdVersion) {
+    let (major, minor) = release.minor();
+    for status in inventory.etcd.known_mut().into_iter().flat_map(statuses) {
+        status.downgrade = Some(format!("{major}.{minor}.0"));
+    }
+    set_cluster_version(inventory, (major, minor));
 }
 
 /// Takes a member out of service, and returns it as it was.
@@ -191,7 +207,7 @@ fn set_leader(view: &mut ClusterView, leader: Option<MemberId>) {
 }
 
 /// A member that has only just joined is named, because its id was not known to the planner.
-fn move_leader(view: &mut ClusterView, transfer: &MoveLeader) {
+pub(super) fn move_leader(view: &mut ClusterView, transfer: &MoveLeader) {
     let next = view.voters().find(|voter| match transfer.to {
         Some(id) => voter.info.id == id,
         None => voter.info.name == transfer.name,

@@ -1,21 +1,23 @@
 //! Applies steps to an inventory instead of a cluster.
 //!
 //! Commands with several phases use it to plan a later phase before the first one has run. Tests use
-//! it to interrupt a command after every step. It knows the steps that change members, their files,
-//! certificates, nodes and the drains. Every other step leaves the inventory as it is.
+//! it to interrupt a command after every step. Every step is listed by name, so that a new one
+//! does not compile until somebody has decided what it changes.
 
 mod certificates;
 mod files;
 mod joining;
 mod members;
 mod nodes;
+mod restoring;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use etcdha_inventory::certificate_files::{APISERVER, ETCD};
 use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{ClusterSpec, EtcdVersion, NodeName};
-use etcdha_plan::{Action, RestartMember, SetDrained, Step, Target};
+use etcdha_plan::{Action, JoinPart, RestartMember, SetDrained, Step, Target};
 use jiff::Timestamp;
 
 /// What a member or an apiserver answers between the start of its process and the end of its wait.
@@ -47,70 +49,176 @@ impl Simulator {
     }
 
     /// Gives the inventory the effect of a step that succeeds.
+    #[expect(
+        clippy::match_same_arms,
+        clippy::too_many_lines,
+        reason = "it lists every step"
+    )]
     pub fn apply(&mut self, step: &Step) {
         let node: Option<NodeName> = step.on.node().and_then(|name| name.parse().ok());
+        let (on, inventory) = (node.as_ref(), &mut self.inventory);
         match &step.action {
-            Action::RetireMember(retire) => {
-                joining::retire(&mut self.inventory, node.as_ref(), retire);
+            Action::MakeCa(_) => certificates::make_ca(inventory),
+            Action::MakeLeaves(make) => {
+                certificates::make_leaves(inventory, make);
+                joining::give_leaves(inventory, on);
             }
-            Action::RemoveMember(remove) => {
-                if let Some(runs) = self.inventory.runs.known_mut() {
-                    runs.removals
-                        .uncleaned
-                        .extend(remove.name.parse::<NodeName>());
+            Action::InstallCa(install) => {
+                certificates::install_ca(inventory, install);
+                joining::give_ca(inventory, on);
+            }
+            Action::StoreCa(store) => certificates::store_ca(inventory, store),
+            Action::ReplaceCertificates(replace) => {
+                certificates::replace_files(inventory, on, replace);
+            }
+            Action::RestartProgram(restart) => {
+                certificates::restart_program(inventory, on, &restart.program);
+                restoring::restart_program(inventory, on, &restart.program);
+            }
+            Action::WriteFile(file) if step.on == Target::Operator => {
+                files::write_cluster_file(inventory, file);
+            }
+            Action::WriteFile(file) => {
+                if let Some(host) = on.and_then(|name| inventory.host_mut(name)) {
+                    files::write(host, file);
                 }
+                joining::write(inventory, on, file);
             }
+            Action::AddLearner(add) => members::add_learner(inventory, &add.member),
             Action::WaitStarted(_) => {
-                let host = node.as_ref().and_then(|name| self.inventory.host_mut(name));
+                let host = on.and_then(|name| inventory.host_mut(name));
                 if let Some(host) = host.filter(|host| host.process.known().is_none()) {
                     host.process = Fact::Known(files::next_process(host));
                 }
+                nodes::start_member(inventory, on);
             }
-            Action::RepointApiserver(repoint) => {
-                joining::repoint(&mut self.inventory, node.as_ref(), repoint);
+            Action::WaitCaughtUp(wait) => {
+                members::join(inventory, &wait.member, true);
+                joining::catch_up(inventory, on, &wait.member);
             }
-            _ => {}
-        }
-        self.change_members(node.clone(), step);
-        certificates::apply(&mut self.inventory, node.as_ref(), &step.action);
-        if let (Some(spec), Some(facts)) =
-            (&self.inventory.declared, self.inventory.nodes.known_mut())
-        {
-            nodes::apply(spec, facts, node.as_ref(), &step.action);
-        }
-        joining::prepare(&mut self.inventory, node.as_ref(), &step.action);
-    }
-
-    fn change_members(&mut self, node: Option<NodeName>, step: &Step) {
-        match &step.action {
-            Action::RestartMember(restart) => self.restart(node, restart),
+            Action::Promote(promote) => members::join(inventory, &promote.member, false),
+            Action::RemoveMember(remove) => members::remove(inventory, remove),
+            Action::RetireMember(retire) => {
+                joining::retire(inventory, on, retire);
+                members::retire(inventory, retire);
+                nodes::retire_member(inventory, on);
+            }
+            Action::MoveLeader(transfer) => {
+                if let Some(view) = inventory.etcd.known_mut() {
+                    members::move_leader(view, transfer);
+                }
+            }
+            Action::Compact(compact) => members::compact(inventory, compact.revision),
+            Action::Defragment(defragment) => members::defragment(inventory, defragment.id),
+            Action::Disarm(disarm) => members::disarm(inventory, &disarm.kinds),
+            Action::EnableDowngrade(downgrade) => {
+                members::enable_downgrade(inventory, &downgrade.release);
+            }
+            Action::RestartMember(restart) => {
+                certificates::restart_program(inventory, on, ETCD);
+                if restart.apiserver.is_some() {
+                    certificates::restart_program(inventory, on, APISERVER);
+                }
+                self.restart(node, restart);
+            }
             Action::WaitRestarted(_)
             | Action::WaitPublished(_)
             | Action::WaitTls(_)
-            | Action::WaitApiserver(_)
             | Action::VerifyMembers(_) => self.settle(),
-            Action::SetDrained(drain) => self.set_drained(node.as_ref(), drain),
-            Action::WriteFile(file) if step.on == Target::Operator => {
-                files::write_cluster_file(&mut self.inventory, file);
+            Action::WaitApiserver(_) => {
+                restoring::wait_for_apiserver(inventory, on);
+                self.settle();
             }
-            Action::WriteFile(file) => {
-                if let Some(host) = node.and_then(|name| self.inventory.host_mut(&name)) {
-                    files::write(host, file);
-                }
+            Action::RepointApiserver(repoint) => joining::repoint(inventory, on, repoint),
+            Action::SetDrained(drain) => {
+                nodes::set_drained(inventory, on, drain);
+                self.set_drained(on, drain);
             }
             Action::UpdateKubeadmConfig(update) => {
-                let view = self.inventory.kubernetes.known_mut();
+                let view = inventory.kubernetes.known_mut();
                 if let Some(config_map) = view.and_then(|view| view.kubeadm.as_mut()) {
                     config_map.before.clone_from(&update.after);
                     config_map.after.clone_from(&update.after);
                 }
             }
             Action::SetKubeadmState(_) => {
-                if let Some(view) = self.inventory.kubernetes.known_mut() {
+                if let Some(view) = inventory.kubernetes.known_mut() {
                     view.kubeadm_state = None;
                 }
             }
-            action => members::apply(&mut self.inventory, action),
+            Action::SetServer(set) => nodes::set_server(inventory, on, set),
+            Action::SetConfigMapServer(set) => nodes::set_config_map_server(inventory, set),
+            Action::CopyFromMaster(_) => nodes::copy_shared_files(inventory, on),
+            Action::KubeadmJoin(join) => nodes::join(inventory, on, join.part == JoinPart::Node),
+            Action::MarkMaster(_) => nodes::mark_master(inventory, on),
+            Action::KubeadmReset(_) => nodes::reset(inventory, on),
+            Action::DeleteNode(delete) => nodes::delete(inventory, &delete.name),
+            Action::DeleteTokens(_) => nodes::delete_tokens(inventory),
+            Action::StageData(stage) => restoring::stage(inventory, on, stage),
+            Action::StopPod(stop) => restoring::stop_pod(inventory, on, &stop.path),
+            Action::StartPod(start) => restoring::start_pod(inventory, on, start),
+            Action::SetService(set) => restoring::set_running(inventory, on, set.runs),
+            Action::StopService(_) => restoring::set_running(inventory, on, false),
+            Action::StartService(_) => restoring::set_running(inventory, on, true),
+            Action::SwapData(swap) => restoring::swap(inventory, on, swap),
+            Action::ProveRestored(verify) => restoring::mark(inventory, &verify.cluster),
+            // These only wait or check.
+            Action::WaitFrontend(_)
+            | Action::WaitStopped(_)
+            | Action::VerifyNoWrites(_)
+            | Action::WaitRestored(_)
+            | Action::WaitTried(_)
+            | Action::ProveWriteThrough(_)
+            | Action::WaitApi(_)
+            | Action::VerifyOneOwner(_)
+            | Action::WaitComponent(_)
+            | Action::WaitClusterVersion(_)
+            | Action::WaitLease(_)
+            | Action::VerifyServed(_)
+            | Action::VerifyTrust(_) => {}
+            // What these change is not simulated, so a phase that depends on it has to read the hosts.
+            Action::PlaceCertificates(_)
+            | Action::MakeRequests(_)
+            | Action::SignRequest(_)
+            | Action::WriteCrl(_)
+            | Action::CopyCrl(_)
+            | Action::CopySecret(_)
+            | Action::PutFiles(_)
+            | Action::KubeadmWrite(_)
+            | Action::InstallProgram(_)
+            | Action::InstallFiles(_)
+            | Action::EnableUnit(_)
+            | Action::ImportImages(_)
+            | Action::FirstSnapshot(_)
+            | Action::FirstSegment(_)
+            | Action::RemoveFile(_)
+            | Action::RemoveDir(_)
+            | Action::SetKernel(_)
+            | Action::ChangeKernel(_)
+            | Action::PrepareDataDir(_)
+            | Action::RestoreDataDir(_)
+            | Action::AddUser(_)
+            | Action::GiveFiles(_)
+            | Action::UpdateMember(_)
+            | Action::RemoveSnapshot(_)
+            | Action::RemoveSegments(_)
+            | Action::RemoveUpload(_)
+            | Action::ReplaceAddress(_)
+            | Action::KubeadmInit(_)
+            | Action::ApplyAddon(_)
+            | Action::SpreadDns(_)
+            | Action::CleanFrontend(_)
+            | Action::InstallService(_)
+            | Action::ReloadService(_)
+            | Action::AllowKubeletAccess(_)
+            | Action::EditKubeProxy(_)
+            | Action::DrainNode(_)
+            | Action::ReleaseLeadership(_)
+            | Action::RecordRemoval(_)
+            | Action::PullImage(_)
+            | Action::ForceRaftSnapshot(_)
+            | Action::SetClusterInfoCa(_)
+            | Action::KeepDirectory(_) => {}
         }
     }
 

@@ -10,6 +10,7 @@ mod disagreement;
 mod failures;
 mod membership;
 mod plans;
+mod restore;
 mod rules;
 
 use std::cell::RefCell;
