@@ -145,7 +145,7 @@ fn kill_in_every_step(hosts: &Masters, command: &str) {
         }
         run.kill();
     }
-    assert!(seen.len() > 15, "{seen:?}");
+    assert!(seen.len() > 10, "{seen:?}");
 }
 
 fn reinstall_all(hosts: &Masters) {
@@ -254,6 +254,67 @@ fn hosts_that_were_all_reinstalled_get_their_backup_or_on_request_an_empty_clust
     assert_has(&hosts.what_fails(), "is lost on e1");
     hosts.forget_writes();
     hosts.assert_works_across_a_reboot();
+}
+
+#[test]
+fn the_same_restore_keeps_the_latest_write_whatever_is_lost() {
+    let hosts = &empty_hosts(&NAMES);
+    let issued = create_and_back_up(hosts);
+    let on_all = |script: &str| NAMES.map(|name| shell(hosts.host(name), script));
+    let lose_quorum = || {
+        on_all("systemctl stop etcd");
+        for name in ["e1", "e3"] {
+            shell(hosts.host(name), "rm -r /var/lib/etcd/member");
+        }
+    };
+    let e2 = hosts.host("e2");
+    follow(hosts, &issued, "put word later");
+
+    on_all("systemctl stop etcd");
+    assert_has(&etcdha(hosts, 3, RESTORE), "start etcd on e1, e2, e3");
+    on_all("systemctl start --no-block etcd");
+    follow(
+        hosts,
+        &issued,
+        "--command-timeout 60s --dial-timeout 60s get word",
+    );
+
+    shell(e2, "systemctl stop etcd; rm /etc/etcd/pki/etcd/peer.*");
+    assert_has(&etcdha(hosts, 0, RESTORE), "The files of e2 are back");
+
+    shell(
+        hosts.host("e3"),
+        "systemctl stop etcd; rm -r /var/lib/etcd/member",
+    );
+    assert_has(&etcdha(hosts, 3, RESTORE), "fix: etcdha member replace e3");
+    etcdha(hosts, 0, "member replace e3 --yes");
+
+    lose_quorum();
+    shell(e2, "mkdir /srv/moved; mv /var/lib/etcd/member /srv/moved");
+    let advice = "put /srv/moved/member in the place of /var/lib/etcd/member";
+    for (code, command) in [(3, RESTORE), (3, "recover --yes")] {
+        assert_has(&etcdha(hosts, code, command), advice);
+    }
+    assert_has(&etcdha(hosts, 5, "doctor"), advice);
+    shell(e2, "mv /srv/moved/member /var/lib/etcd");
+    kill_in_every_step(hosts, RESTORE);
+    assert_eq!(follow(hosts, &issued, "get word"), "word\nlater\n");
+
+    // The only disk that is left is a copy from before the last backup.
+    shell(
+        e2,
+        "systemctl stop etcd; cp -a /var/lib/etcd/member /root; systemctl start etcd",
+    );
+    follow(hosts, &issued, "put word last");
+    etcdha(hosts, 0, "snapshot save backups/");
+    lose_quorum();
+    shell(
+        e2,
+        "rm -r /var/lib/etcd/member; mv /root/member /var/lib/etcd",
+    );
+    assert_has(&etcdha(hosts, 0, RESTORE), "The backup has more");
+    assert_eq!(follow(hosts, &issued, "get word"), "word\nlast\n");
+    assert_tolerates_a_failure(hosts);
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod frontend_load;
 mod histories;
 mod in_use;
 mod ipvs_worker;
+mod least_loss;
 mod lost_files;
 mod maintenance;
 mod other_releases;

@@ -69,12 +69,18 @@ fn the_timer_saves(masters: &Masters) {
     }
 }
 
+fn overwrite_data(host: &Host) {
+    overwrite(&host.path("/var/lib/etcd/member/snap/db"));
+    let logs = fs::read_dir(host.path("/var/lib/etcd/member/wal")).unwrap();
+    logs.for_each(|log| overwrite(&log.unwrap().path()));
+}
+
 fn damaged_data_is_restored(masters: &Masters) -> u64 {
     create(masters, "saved");
     follow(masters, "guides/backups.md", "snapshot save");
     create(masters, "unsaved");
     power_cut(masters, &NAMES, |host| {
-        overwrite(&host.path("/var/lib/etcd/member/snap/db"));
+        overwrite_data(host);
     });
     let start = Instant::now();
     let page = "emergency/restore.md";
@@ -92,9 +98,7 @@ fn one_good_disk_is_recovered(masters: &Masters) -> u64 {
     assert!(has(masters, "m2", "late"));
     power_cut(masters, &NAMES, |host| {
         if host.name() != "m2" {
-            overwrite(&host.path("/var/lib/etcd/member/snap/db"));
-            let logs = fs::read_dir(host.path("/var/lib/etcd/member/wal")).unwrap();
-            logs.for_each(|log| overwrite(&log.unwrap().path()));
+            overwrite_data(host);
         }
     });
     let start = Instant::now();
