@@ -52,6 +52,8 @@ enum Command {
     BenchApply(bench::ApplyOptions),
     /// Benchmark the rebuild of a lost master against a script
     BenchRebuild(bench::ApplyOptions),
+    /// Benchmark the restore of three running masters against a script with etcdutl
+    BenchRestore(bench::RestoreOptions),
     /// Benchmark defrag against etcdctl defrag --cluster
     BenchDefrag(bench::DefragOptions),
     /// Benchmark growth by etcdha against etcdctl, and the pause of each membership change
@@ -108,6 +110,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::BenchSsh(options) => bench::run_by_ssh(&options),
         Command::BenchApply(options) => bench::run_apply(&options),
         Command::BenchRebuild(options) => bench::run_rebuild(&options),
+        Command::BenchRestore(options) => bench::run_restore(&options),
         Command::BenchDefrag(options) => bench::run_defrag(&options),
         Command::BenchMembers(options) => bench::run_members(&options),
         Command::Apiserver(options) => front::serve(&options),

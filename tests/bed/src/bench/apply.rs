@@ -131,7 +131,11 @@ impl Hosts {
     }
 
     pub(super) fn shell(&self, script: &str) -> Result<()> {
-        exec::run(self.operator.command("sh").args(["-c", script])).map(drop)
+        self.shell_output(script).map(drop)
+    }
+
+    pub(super) fn shell_output(&self, script: &str) -> Result<String> {
+        Ok(exec::run(self.operator.command("sh").args(["-c", script]))?.stdout)
     }
 
     fn discover(&self) -> Result<()> {

@@ -1,6 +1,6 @@
-//! The benchmarks behind `benches/join`, `apply`, `defrag`, `doctor`, `members`, `rebuild` and
-//! `ssh`. In the first, a master's etcd joins alternately through kubeadm's own phase and through
-//! etcdha, on one cluster with data and a writer.
+//! The benchmarks behind `benches/join`, `apply`, `defrag`, `doctor`, `members`, `rebuild`,
+//! `restore` and `ssh`. In the first, a master's etcd joins alternately through kubeadm's own phase and
+//! through etcdha, on one cluster with data and a writer.
 
 mod apply;
 mod by_ssh;
@@ -12,6 +12,7 @@ mod members;
 mod options;
 mod rebuild;
 mod report;
+mod restore;
 mod run;
 mod tools;
 
@@ -22,4 +23,5 @@ pub(crate) use doctor::run as run_doctor;
 pub(crate) use members::{MembersOptions, run as run_members};
 pub(crate) use options::Options;
 pub(crate) use rebuild::run as run_rebuild;
+pub(crate) use restore::{RestoreOptions, run as run_restore};
 pub(crate) use run::run;
