@@ -73,9 +73,20 @@ pub(in crate::cli) fn restore_cluster(
     let access = intent
         .needs_quorum_state()
         .then(|| etcd::access(&common.etcd, Some(&declared)));
-    let access = access.and_then(Result::ok);
+    let (access, no_access) = match access.transpose() {
+        Ok(access) => (access, None),
+        Err(error) => (None, Some(error)),
+    };
     let inventory = collect_remains(&declared, &common.without, access.as_ref(), session)?;
-    let choice = choose(&inventory, &intent)?;
+    let choice = choose(&inventory, &intent).map_err(|refusal| {
+        let refusal = CliError::refusal(refusal);
+        match no_access {
+            Some(error) => {
+                refusal.detail(format!("the members were not asked: {}", error.one_line()))
+            }
+            None => refusal,
+        }
+    })?;
     let restore = Restore {
         args,
         session,

@@ -10,6 +10,7 @@ use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId};
 
 use super::{cluster, rebuild};
 use crate::commands::recover;
+use crate::guards::health::ensure_user_is_accepted;
 use crate::loss::diagnosis::{Repair, least_loss, listed, moved_data};
 use crate::loss::hosts::{Hosts, Member};
 use crate::loss::lost_files::{self, Losses, RepairScope};
@@ -118,6 +119,10 @@ pub fn choose(inventory: &Inventory, intent: &Intent) -> Result<Choice, Refusal>
         .failure()
         .and_then(Rejection::in_message)
         .is_some();
+    // Members that keep this user out look as if they had no quorum.
+    if let (Repair::Start(_), Some(view)) = (&repair, hosts.view) {
+        ensure_user_is_accepted(view)?;
+    }
     let id = match &repair {
         Repair::PutFilesBack => return Ok(Choice::PutFilesBack),
         Repair::Recover { without } => {
@@ -163,7 +168,7 @@ fn describe(repair: &Repair) -> Option<String> {
     Some(match repair {
         Repair::Replace(names) => format!("etcd has a quorum and all its writes, and has only lost the copy on {}", listed(names, ", ")),
         Repair::Start(_) => {
-            "etcd does not serve, but a majority of its members have their data, which may be newer than the backup".to_owned()
+            "no quorum has answered, but a majority of the members have their data, which may be newer than the backup".to_owned()
         }
         Repair::UseMovedData { node, expected, found } => format!(
             "{node} has no data in {}, but in {found}, and that may be newer than the backup",
