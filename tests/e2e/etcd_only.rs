@@ -145,7 +145,7 @@ fn kill_in_every_step(hosts: &Masters, command: &str) {
         }
         run.kill();
     }
-    assert!(seen.len() > 10, "{seen:?}");
+    assert!(seen.len() > 15, "{seen:?}");
 }
 
 fn reinstall_all(hosts: &Masters) {
@@ -312,7 +312,10 @@ fn the_same_restore_keeps_the_latest_write_whatever_is_lost() {
         e2,
         "rm -r /var/lib/etcd/member; mv /root/member /var/lib/etcd",
     );
-    assert_has(&etcdha(hosts, 0, RESTORE), "The backup has more");
+    assert_has(
+        &etcdha(hosts, 0, RESTORE),
+        "because the disks end at revision",
+    );
     assert_eq!(follow(hosts, &issued, "get word"), "word\nlast\n");
     assert_tolerates_a_failure(hosts);
 }

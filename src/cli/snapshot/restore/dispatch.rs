@@ -143,7 +143,7 @@ impl Restore<'_> {
 
     fn recover(mut self, without: Vec<NodeName>) -> Outcome {
         let (common, output) = (&self.args.common, self.output);
-        output.note("etcd has no quorum, but its disks may have later writes than the backup.");
+        output.note("No quorum has answered, and the disks may have later writes than the backup.");
         let request = ForRestore {
             spec: self.declared.clone(),
             without,
@@ -156,12 +156,12 @@ impl Restore<'_> {
         };
         match recover_for_restore(request, self.session, output) {
             Err(error) if error.is_refusal(RefusalId::NothingLeft) => {
-                output.note(sanitize(&format!("The backup has more: {}.", error.reason())));
+                output.note(sanitize(&format!("The backup is used instead, because {}.", error.reason())));
                 self.use_backup(None)
             }
             Err(error) if error.is_refused_before_any_change() => Err(error.fix(
-                "flags that this command lacks are those of etcdha recover; to go back to the backup \
-                 instead, add --replace-running",
+                "if that advice names a flag which restore lacks, run etcdha recover with it; to go \
+                 back to the backup instead, add --replace-running",
             )),
             outcome => outcome,
         }
