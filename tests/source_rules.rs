@@ -151,16 +151,29 @@ fn no_folders_depend_on_each_other_in_a_cycle() {
 
 /// The planner decides, so that the simulator and the unit tests can reach every refusal.
 #[test]
-fn the_code_that_reads_hosts_for_a_restore_refuses_nothing() {
-    let workflow = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/workflow/src");
-    let folders = ["collect/restoring", "recover", "snapshot/restore"];
+fn the_code_that_runs_a_restore_refuses_nothing() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let workflow = root.join("crates/workflow/src");
+    let folders = [
+        "apply/rebuild",
+        "collect/repairing",
+        "collect/restoring",
+        "recover",
+        "snapshot/restore",
+    ];
     let mut found = folders
         .map(|folder| rust_files(&workflow.join(folder)))
         .concat();
-    found.extend(["collect/recovering.rs", "collect/remains.rs"].map(|file| workflow.join(file)));
+    let files = [
+        "collect/rebuilding.rs",
+        "collect/recovering.rs",
+        "collect/remains.rs",
+    ];
+    found.extend(files.map(|file| workflow.join(file)));
+    found.extend(rust_files(&root.join("src/cli/snapshot/restore")));
     found.retain(|file| {
         let code = without_comments_and_tests(&fs::read_to_string(file).unwrap());
-        code.contains("Refusal::new(") || code.contains("RefusalId::")
+        code.contains("Refusal::new(") || code.contains("::refused(")
     });
     assert!(found.is_empty(), "{found:?}");
 }

@@ -12,6 +12,7 @@ use etcdha_plan::Supervisor;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::host_files::HostFiles;
 use crate::pods::MasterPods;
 use crate::remains::Remains;
 use crate::{EtcdSetup, Fact, JobRun, MemberConfig, Schedule};
@@ -58,6 +59,9 @@ pub struct HostFacts {
     /// What is left of its member and its control plane.
     #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
     pub remains: Fact<Remains>,
+    /// The paths that the planner of a repair or a rebuild has asked about.
+    #[serde(skip)]
+    pub files: Fact<HostFiles>,
     /// The apiservers to which its front end sends requests.
     #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
     pub front_end: Fact<BTreeSet<SocketAddr>>,
@@ -226,6 +230,7 @@ impl HostFacts {
             trouble: Fact::NotCollected,
             pods: Fact::NotCollected,
             remains: Fact::NotCollected,
+            files: Fact::NotCollected,
             front_end: Fact::NotCollected,
             drains: Fact::NotCollected,
             kubelet_serving_end: Fact::NotCollected,

@@ -15,15 +15,19 @@ use serde::{Deserialize, Serialize};
 use crate::certificate_files::{CertificateUse, RotationState};
 use crate::control_plane::ControlPlaneFacts;
 use crate::host_check::NodeCheckReport;
+use crate::host_files::HostFiles;
 use crate::issuance::Issuance;
 use crate::joining::Joining;
 use crate::lost_address::LostAddress;
 use crate::matching::node_of_member;
 use crate::moving::Moving;
 use crate::nodes::{BareHosts, ClusterNodes, NodeChecks};
+use crate::rebuilding::Rebuilding;
+use crate::repairing::Repairing;
 use crate::repointing::Repointing;
 use crate::restoring::Restoring;
 use crate::tls_files::FlawedFile;
+use crate::wiping::HostToWipe;
 use crate::{
     ApiserverRow, Certificates, Fact, HostFacts, JobRun, KubernetesView, LeaseRow, MemberConfig,
     OwnKubeconfig, Runs, Schedule,
@@ -94,6 +98,15 @@ pub struct Inventory {
     /// The snapshot of a restore, and what it would replace.
     #[serde(skip)]
     pub restoring: Fact<Restoring>,
+    /// What the hosts can still supply, if some have lost files.
+    #[serde(skip)]
+    pub repairing: Fact<Repairing>,
+    /// The hosts on which a lost cluster is rebuilt.
+    #[serde(skip)]
+    pub rebuilding: Fact<Rebuilding>,
+    /// The hosts that `reset` takes back to bare.
+    #[serde(skip)]
+    pub wiping: BTreeMap<NodeName, HostToWipe>,
 }
 
 /// What the members tell only when they are asked separately.
@@ -139,6 +152,9 @@ pub struct OperatorFacts {
     pub drill: Fact<JobRun>,
     #[serde(skip)]
     pub cluster_file: Fact<ClusterFile>,
+    /// The paths that the planner of a repair or a rebuild has asked about.
+    #[serde(skip)]
+    pub files: Fact<HostFiles>,
 }
 
 /// The cluster file, for a command that edits it.

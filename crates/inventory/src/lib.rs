@@ -7,6 +7,7 @@
 
 mod apiserver;
 pub mod apiserver_manifest;
+pub mod backup_files;
 mod backups;
 mod ca_copy;
 pub mod certificate_files;
@@ -17,6 +18,7 @@ mod etcd_setup;
 mod fact;
 mod host;
 pub mod host_check;
+pub mod host_files;
 mod inventory;
 pub mod issuance;
 pub mod joining;
@@ -28,15 +30,18 @@ pub mod moving;
 pub mod nodes;
 mod part;
 pub mod pods;
+pub mod rebuilding;
 pub mod recovering;
 mod releases;
 pub mod remains;
+pub mod repairing;
 pub mod repointing;
 pub mod restoring;
 mod runs;
 mod saved;
 pub mod supervisor;
 pub mod tls_files;
+pub mod wiping;
 
 pub use apiserver::{ApiserverPod, ApiserverRow, EtcdServers, HeldLease, LeaseRow};
 pub use backups::{Follower, JobRun, Schedule};

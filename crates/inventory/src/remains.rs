@@ -4,11 +4,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::StoredCluster;
+use etcdha_host::node::HOST_STATE;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
-use etcdha_model::{ClusterId, MemberId};
+use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -160,6 +161,18 @@ pub struct RunningProgram {
     pub name: String,
     /// The directories and files that it still sees, although they were deleted on the host.
     pub deleted_mounts: Vec<PathBuf>,
+}
+
+/// The record of a rebuild on a master. `kubeadm reset` deletes it together with the certificates.
+const MARKER_ON_MASTER: &str = "/etc/kubernetes/pki/.etcdha-rebuild";
+
+/// Returns the node that keeps the record of a rebuild, and the path there.
+pub fn marker_location(spec: &ClusterSpec) -> Option<(&MemberSpec, PathBuf)> {
+    if let Some(master) = spec.control_planes().next() {
+        return Some((master, MARKER_ON_MASTER.into()));
+    }
+    let path = Path::new(HOST_STATE).join("rebuild.json");
+    Some((spec.etcd_members().next()?, path))
 }
 
 /// What a rebuild has decided before it wrote any data. Without this record, that data could not be

@@ -69,6 +69,7 @@ pub use steps::{
 };
 pub use steps::{
     KUBEADM_LEAVES, KeepDirectory, KubeadmWrite, ReleaseLeadership, is_left_empty, is_lost,
+    needs_content,
 };
 pub use target::Target;
 pub use transient::Transient;

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use etcdha_formats::snapshot::packing::UnpackError;
+use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_model::{RefusalId, SnapshotLocation, some_of};
 use etcdha_workflow::snapshot;
-use etcdha_workflow::snapshot::files::OpenedFiles;
 use etcdha_workflow::snapshot::source::{Source, SourceError, SourceProgress, SourceRequest};
 
 use super::backups::Backups;

@@ -66,20 +66,23 @@ fn size_of(node: &Node, path: impl AsRef<Path>) -> Result<Option<u64>, FileError
     Ok(stat::at(node.path(path.as_ref()))?.map(|found| found.size))
 }
 
-/// Returns true if a file does not exist, or if it is empty although its name shows that it must
-/// not be. A full disk or a power cut leaves such files. Others, such as a list of tokens, may be
-/// empty on purpose.
+/// Returns true if a file's name shows that it must not be empty. A full disk or a power cut leaves
+/// such files empty. Others, such as a list of tokens, may be empty on purpose.
+pub fn needs_content(path: &Path) -> bool {
+    let is_named = |name: &&str| path.file_stem() == Some(name.as_ref());
+    match path.extension().and_then(|ending| ending.to_str()) {
+        Some("crl" | "crt" | "key" | "pem" | "pub") => true,
+        Some("conf") => KUBECONFIGS.iter().any(is_named),
+        _ => false,
+    }
+}
+
+/// Returns true if a file does not exist, or if it is empty although it [`needs_content`].
 ///
 /// # Errors
 /// The file can't be examined.
 pub fn is_lost(node: &Node, path: &Path) -> Result<bool, FileError> {
-    let is_named = |name: &&str| path.file_stem() == Some(name.as_ref());
-    let needs_content = match path.extension().and_then(|ending| ending.to_str()) {
-        Some("crl" | "crt" | "key" | "pem" | "pub") => true,
-        Some("conf") => KUBECONFIGS.iter().any(is_named),
-        _ => false,
-    };
-    Ok(size_of(node, path)?.is_none_or(|size| needs_content && size == 0))
+    Ok(size_of(node, path)?.is_none_or(|size| needs_content(path) && size == 0))
 }
 
 /// Returns true if an interrupted call of kubeadm has left this file empty. The repeated call writes

@@ -153,7 +153,7 @@ pub use install_files::{FileToInstall, InstallFiles};
 pub use install_program::InstallProgram;
 pub use install_service::{InstallService, PackageManager};
 pub use keep_directory::KeepDirectory;
-pub use kubeadm_files::{KUBEADM_LEAVES, is_left_empty, is_lost};
+pub use kubeadm_files::{KUBEADM_LEAVES, is_left_empty, is_lost, needs_content};
 pub use kubeadm_init::{FirstMember, InitFiles, InitPart, KubeadmInit};
 pub use kubeadm_join::{JoinPart, KubeadmJoin};
 pub use kubeadm_reset::KubeadmReset;

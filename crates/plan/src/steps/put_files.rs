@@ -55,6 +55,11 @@ impl PutFiles {
             contents: Transient::new(files),
         }
     }
+
+    /// Returns the files with their contents. A step that was read from a receipt has none.
+    pub fn files(&self) -> &[FileToPut] {
+        self.contents.get().map_or(&[], Vec::as_slice)
+    }
 }
 
 impl fmt::Display for PutFiles {

@@ -1,5 +1,6 @@
 //! Decides which hosts have lost files but not their data, so that those files can be put back.
 
+use etcdha_inventory::host_files::MEMBER_FILES;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -32,16 +33,6 @@ pub const KUBECONFIGS: [(&str, &str); 4] = [
     ),
     ("scheduler", "/etc/kubernetes/scheduler.conf"),
     ("kubelet", KUBELET_CONF),
-];
-
-/// The flags that name the certificates of a member.
-pub const MEMBER_FILES: [&str; 6] = [
-    "cert-file",
-    "key-file",
-    "trusted-ca-file",
-    "peer-cert-file",
-    "peer-key-file",
-    "peer-trusted-ca-file",
 ];
 
 /// The state of the masters' files.

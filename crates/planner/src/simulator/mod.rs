@@ -5,13 +5,16 @@
 //! does not compile until somebody has decided what it changes.
 
 mod certificates;
+mod disks;
 mod files;
 mod joining;
 mod members;
 mod nodes;
+mod rebuilding;
 mod restoring;
 #[cfg(test)]
 pub(crate) mod tests;
+mod wiping;
 
 use etcdha_inventory::certificate_files::{APISERVER, ETCD};
 use etcdha_inventory::etcd::{ClusterView, MemberView};
@@ -57,6 +60,9 @@ impl Simulator {
     pub fn apply(&mut self, step: &Step) {
         let node: Option<NodeName> = step.on.node().and_then(|name| name.parse().ok());
         let (on, inventory) = (node.as_ref(), &mut self.inventory);
+        if let Some(host) = on.and_then(|name| inventory.wiping.get_mut(name)) {
+            wiping::apply(host, &step.action);
+        }
         match &step.action {
             Action::MakeCa(_) => certificates::make_ca(inventory),
             Action::MakeLeaves(make) => {
@@ -77,13 +83,21 @@ impl Simulator {
             }
             Action::WriteFile(file) if step.on == Target::Operator => {
                 files::write_cluster_file(inventory, file);
+                disks::write(inventory, &step.on, &file.path, file.contents.as_bytes());
             }
             Action::WriteFile(file) => {
                 if let Some(host) = on.and_then(|name| inventory.host_mut(name)) {
                     files::write(host, file);
                 }
                 joining::write(inventory, on, file);
+                disks::write(inventory, &step.on, &file.path, file.contents.as_bytes());
+                rebuilding::write(inventory, on, file);
             }
+            Action::PutFiles(put) => disks::put(inventory, &step.on, put),
+            Action::RemoveFile(file) => disks::remove(inventory, &step.on, &file.path),
+            Action::KubeadmWrite(write) => disks::write_by_kubeadm(inventory, &step.on, write),
+            Action::RestoreDataDir(restore) => rebuilding::restore_data(inventory, on, restore),
+            Action::KubeadmInit(init) => rebuilding::init(inventory, on, init),
             Action::AddLearner(add) => members::add_learner(inventory, &add.member),
             Action::WaitStarted(_) => {
                 let host = on.and_then(|name| inventory.host_mut(name));
@@ -148,20 +162,34 @@ impl Simulator {
             }
             Action::SetServer(set) => nodes::set_server(inventory, on, set),
             Action::SetConfigMapServer(set) => nodes::set_config_map_server(inventory, set),
-            Action::CopyFromMaster(_) => nodes::copy_shared_files(inventory, on),
+            Action::CopyFromMaster(copy) => {
+                nodes::copy_shared_files(inventory, on);
+                disks::copy(inventory, &step.on, copy);
+            }
             Action::KubeadmJoin(join) => nodes::join(inventory, on, join.part == JoinPart::Node),
-            Action::MarkMaster(_) => nodes::mark_master(inventory, on),
+            Action::MarkMaster(mark) => {
+                nodes::mark_master(inventory, on);
+                rebuilding::mark_master(inventory, &mark.node);
+            }
             Action::KubeadmReset(_) => nodes::reset(inventory, on),
-            Action::DeleteNode(delete) => nodes::delete(inventory, &delete.name),
+            Action::DeleteNode(delete) => {
+                nodes::delete(inventory, &delete.name);
+                rebuilding::delete_node(inventory, &delete.name);
+            }
             Action::DeleteTokens(_) => nodes::delete_tokens(inventory),
             Action::StageData(stage) => restoring::stage(inventory, on, stage),
             Action::StopPod(stop) => restoring::stop_pod(inventory, on, &stop.path),
             Action::StartPod(start) => restoring::start_pod(inventory, on, start),
-            Action::SetService(set) => restoring::set_running(inventory, on, set.runs),
+            Action::SetService(set) => {
+                restoring::set_running(inventory, on, set.runs);
+                rebuilding::set_running(inventory, on, set.runs);
+            }
             Action::StopService(_) => restoring::set_running(inventory, on, false),
             Action::StartService(_) => restoring::set_running(inventory, on, true),
             Action::SwapData(swap) => restoring::swap(inventory, on, swap),
             Action::ProveRestored(verify) => restoring::mark(inventory, &verify.cluster),
+            // These matter only on a host that is being reset.
+            Action::RemoveDir(_) | Action::CleanFrontend(_) => {}
             // These only wait or check.
             Action::WaitFrontend(_)
             | Action::WaitStopped(_)
@@ -183,20 +211,15 @@ impl Simulator {
             | Action::WriteCrl(_)
             | Action::CopyCrl(_)
             | Action::CopySecret(_)
-            | Action::PutFiles(_)
-            | Action::KubeadmWrite(_)
             | Action::InstallProgram(_)
             | Action::InstallFiles(_)
             | Action::EnableUnit(_)
             | Action::ImportImages(_)
             | Action::FirstSnapshot(_)
             | Action::FirstSegment(_)
-            | Action::RemoveFile(_)
-            | Action::RemoveDir(_)
             | Action::SetKernel(_)
             | Action::ChangeKernel(_)
             | Action::PrepareDataDir(_)
-            | Action::RestoreDataDir(_)
             | Action::AddUser(_)
             | Action::GiveFiles(_)
             | Action::UpdateMember(_)
@@ -204,10 +227,8 @@ impl Simulator {
             | Action::RemoveSegments(_)
             | Action::RemoveUpload(_)
             | Action::ReplaceAddress(_)
-            | Action::KubeadmInit(_)
             | Action::ApplyAddon(_)
             | Action::SpreadDns(_)
-            | Action::CleanFrontend(_)
             | Action::InstallService(_)
             | Action::ReloadService(_)
             | Action::AllowKubeletAccess(_)

@@ -71,6 +71,9 @@ pub(super) fn reset(inventory: &mut Inventory, on: Option<&NodeName>) {
     if let Some(node) = absent(inventory, on) {
         node.host = AbsentHost::Bare;
     }
+    if let Some((checks, name)) = inventory.node_checks.known_mut().zip(on) {
+        checks.without_kubelet.push(name.clone());
+    }
 }
 
 pub(super) fn set_server(inventory: &mut Inventory, on: Option<&NodeName>, set: &SetServer) {

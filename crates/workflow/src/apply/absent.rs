@@ -8,9 +8,11 @@ use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
+use etcdha_inventory::wiping::HostToWipe;
 use etcdha_model::{MemberSpec, NodeName, Role, file_text};
 use etcdha_plan::{KUBELET_CONF, Step};
 use etcdha_planner::commands::apply::absent::{delete_node, joined};
+use etcdha_planner::commands::apply::wipe::plan as plan_wipe;
 use etcdha_planner::member_files::etcd_manifest;
 
 use super::observe::has_other_ca;
@@ -129,12 +131,16 @@ pub(super) fn reset(
     let Some(absent) = joined(facts, name) else {
         return Ok(Vec::new());
     };
-    let mut actions = wipe::schedule(spec, &absent.member)?;
-    actions.extend(wipe::node(
-        spec,
-        &absent.member,
-        facts.kubeadm.config.certificates_dir(),
-    )?);
+    let host = HostToWipe {
+        job_removals: wipe::schedule(spec, &absent.member)?,
+        member: None,
+        node: Some(wipe::node(
+            spec,
+            &absent.member,
+            facts.kubeadm.config.certificates_dir(),
+        )?),
+    };
+    let mut actions = plan_wipe(spec, &absent.member, &host, 0);
     actions.extend(delete_node(facts, absent));
     let actions = keeping_last_copies(spec, &absent.member, &[], actions)?;
     Ok(Vec::from_iter(

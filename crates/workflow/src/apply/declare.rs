@@ -1,13 +1,12 @@
 //! Puts the defaults that `apply` chooses into the cluster file: the other commands must know them,
 //! too.
 
-use std::net::IpAddr;
+use etcdha_planner::commands::apply::defaults::{Defaults, UNAUTHORIZED};
 use std::path::{Path, PathBuf};
 
 use etcdha_clients::apiserver::accepts_credentials;
 use etcdha_host::{files, stat};
-use etcdha_manifest::member_lists::{with_accepted_codes, with_ca, with_scalar, with_setting};
-use etcdha_model::{CaFiles, ClusterSpec, Endpoint, EtcdVersion, MemberSpec, RefusalId};
+use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, RefusalId};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::{FileExpectation, WriteFile};
 use etcdha_planner::commands::apply::endpoint::default_endpoint;
@@ -19,22 +18,6 @@ use crate::config::writable::ensure_writable;
 use crate::frontend::files::CONFIG_DIR;
 use crate::hosts::ca_location::ca_files;
 use crate::{Cluster, ObserveError, Refusal};
-
-/// What the file lacks.
-#[derive(Default)]
-pub(super) struct Defaults {
-    /// The endpoint and its virtual address.
-    pub(super) endpoint: Option<(Endpoint, IpAddr)>,
-    /// Where etcd's CA is going to be, as the file names it.
-    pub(super) ca: Option<CaFiles>,
-    /// The status codes that the front ends' checks have to accept.
-    pub(super) accept: Option<Vec<u16>>,
-    /// The release of the program with which a new etcd starts.
-    pub(super) release: Option<EtcdVersion>,
-}
-
-/// The answer of an apiserver that refuses anonymous requests.
-pub(super) const UNAUTHORIZED: u16 = 401;
 
 /// Returns true if the front ends' checks would be refused. They are anonymous, unless the operator
 /// has given the nodes a client certificate for them.
@@ -147,80 +130,5 @@ fn ca_on_host(spec: &ClusterSpec, name: impl Fn(PathBuf) -> PathBuf) -> CaFiles 
     CaFiles {
         cert: name(spec.pki.host_dir.join(names.cert)),
         key: name(spec.pki.host_dir.join(names.key)),
-    }
-}
-
-impl Defaults {
-    /// Returns `None` if the text can't be edited without changing anything else.
-    pub(super) fn edited(&self, text: &str) -> Option<String> {
-        let (mut wanted, mut text) = (ClusterSpec::parse(text).ok()?.spec, text.to_owned());
-        self.set(&mut wanted);
-        if let Some((endpoint, vip)) = &self.endpoint {
-            text = with_setting(
-                &text,
-                "apiserver",
-                "controlPlaneEndpoint",
-                &endpoint.to_string(),
-            )?;
-            text = with_setting(&text, "frontend", "vip", &vip.to_string())?;
-        }
-        if let Some(ca) = &self.ca {
-            text = with_ca(&text, ca.cert.to_str()?, ca.key.to_str()?)?;
-        }
-        if let Some(codes) = &self.accept {
-            text = with_accepted_codes(&text, codes)?;
-        }
-        if let Some(release) = &self.release {
-            text = with_scalar(&text, Some("etcd"), "version", Some(&release.to_string()))?;
-        }
-        (ClusterSpec::parse(&text).ok()?.spec == wanted).then_some(text)
-    }
-
-    pub(super) fn set(&self, spec: &mut ClusterSpec) {
-        if let Some((endpoint, vip)) = &self.endpoint {
-            spec.apiserver.control_plane_endpoint = Some(endpoint.clone());
-            spec.frontend.vip = Some(*vip);
-        }
-        if let Some(ca) = &self.ca {
-            spec.pki.ca = Some(ca.clone());
-        }
-        if let Some(codes) = &self.accept {
-            spec.frontend.accept.clone_from(codes);
-        }
-        if let Some(release) = &self.release {
-            let has_default_image = spec.etcd.image == spec.default_etcd_image();
-            spec.etcd.version = release.clone();
-            if has_default_image {
-                spec.etcd.image = spec.default_etcd_image();
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use etcdha_inventory::nodes::NameUse;
-
-    use super::*;
-
-    #[test]
-    fn the_defaults_can_be_added_to_a_generated_file() {
-        let generated = ClusterSpec::parse(etcdha_examples::MASTERS_AND_WORKER)
-            .unwrap()
-            .spec;
-        let defaults = Defaults {
-            endpoint: default_endpoint(&generated, NameUse::Shared),
-            ca: Some(CaFiles {
-                cert: "m1:/a,b/ca.crt".into(),
-                key: "m1:/ca.key".into(),
-            }),
-            accept: Some(vec![401]),
-            release: Some(EtcdVersion::new(3, 6, 4)),
-        };
-        let before = generated.render();
-        let after = defaults.edited(&before).unwrap();
-        assert_eq!(after.lines().count(), before.lines().count() + 4);
-        // The file of `discover` lacks the sections, too.
-        assert!(defaults.edited(&generated.render_short()).is_some());
     }
 }

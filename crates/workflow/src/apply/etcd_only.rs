@@ -2,6 +2,7 @@
 //!
 //! It has the phases that an external etcd has in any cluster, and none of those for nodes.
 
+use etcdha_planner::commands::apply::defaults::Defaults;
 use std::sync::Arc;
 
 use etcdha_host::node::check::evaluate;
@@ -13,7 +14,7 @@ use etcdha_planner::commands::apply::etcd_changes::postponed;
 use etcdha_planner::commands::apply::{create, etcd_only, order};
 
 use super::create::etcd::{self, EtcdPhase};
-use super::declare::{self, Defaults};
+use super::declare;
 use super::{ApplyRequest, Course, Planned, absent, observe, phase, preflight, schedule};
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::member::phases::MemberChange;

@@ -5,6 +5,8 @@
 //!
 //! Invariant: etcd's data is set aside, never deleted.
 
+use etcdha_inventory::wiping::HostToWipe;
+use etcdha_planner::commands::apply::wipe::plan as plan_wipe;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -81,7 +83,7 @@ impl Reset {
         let (mut has_data, mut is_used) = (false, false);
         for member in &members {
             let node = spec.node(member);
-            has_data |= wipe::has_data(&request, member)?;
+            has_data |= wipe::member(&request, member)?.is_some_and(|it| it.installed.has_data);
             is_used |= has_data || stat::exists(node.path(KUBELET_CONF))?;
         }
         let ends = spec.control_planes().all(|it| members.contains(it));
@@ -174,16 +176,15 @@ impl Reset {
 
     fn wipe(&self, members: &[MemberSpec]) -> Result<Plan, ObserveError> {
         let steps = parallel_map(members, |member| {
-            let mut actions = wipe::schedule(&self.request.spec, member)?;
-            actions.extend(wipe::etcd(&self.request, member)?);
-            if is_node(member) {
-                actions.extend(wipe::node(
-                    &self.request.spec,
-                    member,
-                    &self.request.spec.pki.host_dir,
-                )?);
-            }
-            let actions = keeping_last_copies(&self.request.spec, member, &self.members, actions)?;
+            let spec = &self.request.spec;
+            let node = is_node(member).then(|| wipe::node(spec, member, &spec.pki.host_dir));
+            let host = HostToWipe {
+                job_removals: wipe::schedule(spec, member)?,
+                member: wipe::member(&self.request, member)?,
+                node: node.transpose()?,
+            };
+            let actions = plan_wipe(spec, member, &host, self.request.remove.wait_seconds);
+            let actions = keeping_last_copies(spec, member, &self.members, actions)?;
             let steps = actions
                 .into_iter()
                 .map(|it| Step::new(&member.name, it).independent());

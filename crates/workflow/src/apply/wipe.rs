@@ -1,19 +1,15 @@
-//! Plans the removal of what a cluster has put on one host, from what is there.
+//! Reads what a cluster has put on one host, so that the planner can remove it.
 
 use std::path::Path;
 
 use etcdha_host::node::DataDirState;
 use etcdha_host::{files, stat};
-use etcdha_inventory::MANIFEST_DIR;
-use etcdha_inventory::supervisor::MemberFiles;
+use etcdha_inventory::wiping::{MemberToWipe, NodeToWipe};
+use etcdha_inventory::{InstalledMember, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{
-    ClusterId, MemberId, MemberSpec, PkiLayout, PkiSpec, RefusalId, Role, Topology,
-};
-use etcdha_plan::{
-    Action, CleanFrontend, FileExpectation, KUBELET_CONF, KubeadmReset, RemoveDir, RetireMember,
-    Supervisor,
-};
+use etcdha_model::{MemberSpec, PkiLayout, PkiSpec, Role, Topology};
+use etcdha_plan::{Action, FileExpectation, KUBELET_CONF, Supervisor};
+use etcdha_planner::commands::apply::wipe::unclear_member;
 
 use super::ApplyRequest;
 use super::newcomers::read_pod;
@@ -23,9 +19,9 @@ use crate::hosts::files::removal;
 use crate::hosts::installed::locate_member;
 use crate::hosts::kubelet;
 use crate::snapshot::schedule::removal_from_leaving;
-use crate::{Cluster, ObserveError, Refusal};
+use crate::{Cluster, ObserveError};
 
-/// Removes the snapshot schedule, which would fail from now on. Its snapshots stay.
+/// Returns the steps that remove the backup jobs.
 pub(super) fn schedule(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Action>, ObserveError> {
     if member.is_worker() {
         return Ok(Vec::new());
@@ -33,22 +29,23 @@ pub(super) fn schedule(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Action
     Ok(removal_from_leaving(&spec.node(member))?)
 }
 
-/// Stops the member and sets its data aside. An external one also loses its unit and certificates.
-pub(super) fn etcd(
+/// Reads the member where its etcd really keeps its data.
+pub(super) fn member(
     request: &ApplyRequest,
     member: &MemberSpec,
-) -> Result<Vec<Action>, ObserveError> {
+) -> Result<Option<MemberToWipe>, ObserveError> {
     let (spec, node) = (&request.spec, request.spec.node(member));
     if !member.roles.contains(&Role::Etcd) {
-        return Ok(Vec::new());
+        return Ok(None);
     }
-    let found = locate(request, member)?;
+    let found = locate_member(spec, member, &request.remove.backup_dir)?;
+    let found = found.map_err(|why| unclear_member(&member.name, &why))?;
     let service = &spec.etcd.service;
     let manifest = found.pod.as_ref().map(|pod| &pod.path);
     let manifest = manifest
         .map(|path| node.read(path).map(|text| Some((path, text?))))
         .transpose()?;
-    let starter = match (manifest.flatten(), found.unit) {
+    let supervisor = match (manifest.flatten(), found.unit) {
         (Some((path, text)), _) => Supervisor::Manifest {
             path: path.clone(),
             expect: FileExpectation::of(&text),
@@ -58,58 +55,31 @@ pub(super) fn etcd(
         }
         _ => Supervisor::Nothing,
     };
-    let has_data = node.data_dir(&found.data_dir)? != DataDirState::Empty;
-    let (id, cluster_id) = found.data_identity.unwrap_or((MemberId(0), ClusterId(0)));
-    let mut actions = Vec::from_iter((has_data || starter != Supervisor::Nothing).then(|| {
-        Action::RetireMember(RetireMember {
-            id,
-            cluster_id,
-            peer_url: spec.peer_url(member),
-            starter,
+    let mut service_removals = Vec::new();
+    for path in [&service.environment_file, &service.unit] {
+        service_removals.extend(removal(&node, path)?);
+    }
+    let certificates_dir = spec.pki.host_dir.join("etcd");
+    Ok(Some(MemberToWipe {
+        installed: InstalledMember {
+            supervisor,
+            unmanaged_unit: None,
+            has_data: node.data_dir(&found.data_dir)? != DataDirState::Empty,
             data_dir: found.data_dir,
             wal_dir: found.wal_dir,
-            deadline_seconds: request.remove.wait_seconds,
-        })
-    }));
-    if spec.topology_of(member) == Topology::External && service.manage {
-        if !spec.is_static_pod(member) {
-            for path in [&service.environment_file, &service.unit] {
-                actions.extend(removal(&node, path)?);
-            }
-        }
-        // With cfssl's names, etcd's certificates have no directory of their own.
-        let path = spec.pki.host_dir.join("etcd");
-        if spec.pki.layout == PkiLayout::Kubeadm && stat::is_dir(node.path(&path))? {
-            actions.push(Action::RemoveDir(RemoveDir { path, whole: true }));
-        }
-    }
-    Ok(actions)
+            data_identity: found.data_identity,
+        },
+        service_removals,
+        certificates_dir: stat::is_dir(node.path(&certificates_dir))?.then_some(certificates_dir),
+    }))
 }
 
-/// Returns true if the member's host has data where its etcd really keeps it.
-pub(super) fn has_data(request: &ApplyRequest, member: &MemberSpec) -> Result<bool, ObserveError> {
-    if !member.roles.contains(&Role::Etcd) {
-        return Ok(false);
-    }
-    let data_dir = locate(request, member)?.data_dir;
-    Ok(request.spec.node(member).data_dir(&data_dir)? != DataDirState::Empty)
-}
-
-fn locate(request: &ApplyRequest, member: &MemberSpec) -> Result<MemberFiles, ObserveError> {
-    let found = locate_member(&request.spec, member, &request.remove.backup_dir)?;
-    found.map_err(|why| {
-        let what = format!("{}: {why}", member.name);
-        Refusal::new(RefusalId::HostUnexpected, what, "move that file away").into()
-    })
-}
-
-/// Removes the proxies, the front end and Kubernetes. kubeadm comes last: after it, nothing shows
-/// that the host was this cluster's.
+/// Reads the proxies, the front end and Kubernetes.
 pub(super) fn node(
     spec: &Cluster,
     member: &MemberSpec,
     usual_certificates_dir: &Path,
-) -> Result<Vec<Action>, ObserveError> {
+) -> Result<NodeToWipe, ObserveError> {
     let node = spec.node(member);
     let apiserver = read_pod(&node, Component::Apiserver).ok();
     let mounted = apiserver.and_then(|(pod, _)| pod.certificates_dir());
@@ -120,7 +90,6 @@ pub(super) fn node(
         usual_certificates_dir
     };
     let certificates_dir = mounted.as_deref().unwrap_or(fallback);
-    let mut actions = proxy::plan_removal(&node)?;
     let request = InstallRequest {
         spec: spec.with_spec(etcdha_model::ClusterSpec {
             members: vec![member.clone()],
@@ -132,8 +101,7 @@ pub(super) fn node(
         image: None,
         binary: None,
     };
-    let has_frontend = !install::plan_removal(&request, &install::observe(&request)?)?.is_empty();
-    actions.extend(has_frontend.then_some(Action::CleanFrontend(CleanFrontend {})));
+    let has_front_end = !install::plan_removal(&request, &install::observe(&request)?)?.is_empty();
     let has_kubernetes = stat::exists(node.path(KUBELET_CONF))?
         || !node.manifests(Path::new(MANIFEST_DIR))?.is_empty()
         || files::list(node.path(certificates_dir))?
@@ -141,14 +109,14 @@ pub(super) fn node(
             .any(|name| name != "etcd")
         || (spec.topology == Topology::Stacked
             && stat::exists(node.path(certificates_dir).join("etcd"))?);
-    actions.extend(kubelet::drop_in_removals(&node)?);
-    if has_kubernetes {
-        actions.push(Action::KubeadmReset(KubeadmReset {
-            certificates_dir: certificates_dir.to_owned(),
-            cri_socket: kubelet::observe(&node)?.cri_socket().map(str::to_owned),
-        }));
-    }
-    Ok(actions)
+    Ok(NodeToWipe {
+        proxy_removals: proxy::plan_removal(&node)?,
+        has_front_end,
+        drop_in_removals: kubelet::drop_in_removals(&node)?,
+        has_kubernetes,
+        certificates_dir: certificates_dir.to_owned(),
+        cri_socket: kubelet::observe(&node)?.cri_socket().map(str::to_owned),
+    })
 }
 
 #[cfg(test)]
@@ -173,11 +141,9 @@ mod tests {
             root.path().display()
         );
         let spec: Cluster = ClusterSpec::parse(&text).unwrap().spec.into();
-        let actions = node(&spec, &spec.members[1], Path::new("/srv/usual")).unwrap();
-        let Some(Action::KubeadmReset(reset)) = actions.last() else {
-            panic!("{actions:?}");
-        };
-        reset.certificates_dir.display().to_string()
+        let found = node(&spec, &spec.members[1], Path::new("/srv/usual")).unwrap();
+        assert!(found.has_kubernetes);
+        found.certificates_dir.display().to_string()
     }
 
     #[test]

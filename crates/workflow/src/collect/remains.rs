@@ -1,19 +1,21 @@
 //! Reads what is left on the host of a member or a master.
 
+use etcdha_inventory::backup_files::{ETCD_MANIFEST, KUBELET_CONFIG};
+use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir};
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::data_search::data_directories;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{DataDirState, HOST_STATE, Node};
+use etcdha_host::node::{DataDirState, Node};
 use etcdha_host::{stat, systemd};
 use etcdha_inventory::remains::{
     FoundData, Installation, MasterRemains, MemberData, MemberRemains, RebuildMarker, Remains,
-    RunningProgram, StartFiles,
+    RunningProgram, StartFiles, marker_location,
 };
 use etcdha_inventory::{EtcdSetup, Fact, HostFacts};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{ClusterSpec, MemberSpec, Role};
+use etcdha_model::{MemberSpec, Role};
 use etcdha_plan::{KUBELET_CONF, KubeadmInit, KubeadmJoin, SET_ASIDE, data_damage, is_lost};
 use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_planner::loss::lost_files::KUBECONFIGS;
@@ -22,21 +24,8 @@ use super::pods::present_and_missing;
 use crate::Cluster;
 use crate::hosts::etcd_service;
 use crate::hosts::etcd_setup::pod::{self, FoundEtcd};
-use crate::hosts::lost_files::LostMemberFiles;
-use crate::hosts::pod_files::{certificates_dir, lacking_files};
-use crate::snapshot::files::{ETCD_MANIFEST, KUBELET_CONFIG};
-
-/// The record of a rebuild on a master. `kubeadm reset` deletes it together with the certificates.
-const MARKER_ON_MASTER: &str = "/etc/kubernetes/pki/.etcdha-rebuild";
-
-/// Returns the node that keeps the record of a rebuild, and the path there.
-pub(crate) fn marker_location(spec: &ClusterSpec) -> Option<(&MemberSpec, PathBuf)> {
-    if let Some(master) = spec.control_planes().next() {
-        return Some((master, MARKER_ON_MASTER.into()));
-    }
-    let path = Path::new(HOST_STATE).join("rebuild.json");
-    Some((spec.etcd_members().next()?, path))
-}
+use crate::hosts::host_files::presence;
+use crate::hosts::pod_files::lacking_files;
 
 /// `backups` is the directory in which earlier runs have set manifests aside.
 pub(super) fn observe(
@@ -104,7 +93,8 @@ fn read_member(
             log = Some(setup.log_dir(spec, name));
             // A mount may show only a part of the host.
             if node.host.can_run() {
-                remains.lost_files = LostMemberFiles::find(&node, setup)?.all();
+                let lost = NamedMemberFiles::of(setup).lost(|path| presence(&node, path))?;
+                remains.lost_files = lost.all();
             }
         }
     } else if let FoundEtcd::One(pod) = pod::find(&node, backups)?
@@ -261,6 +251,8 @@ fn installation(node: &Node) -> Result<Installation, FileError> {
 
 #[cfg(test)]
 mod tests {
+    use etcdha_model::ClusterSpec;
+
     use super::*;
 
     #[test]

@@ -7,6 +7,7 @@
 //! Invariant: a copy serves only if it is the CA that the cluster uses. A CA on the operator's own
 //! machine is never replaced by a copy, because a missing file there is a mistake.
 
+use etcdha_inventory::repairing::CaFile;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::node::Node;
@@ -109,6 +110,16 @@ pub(crate) fn ca_files(pki: &PkiSpec) -> CaFiles {
         cert: pki.dir.join(names.cert),
         key: pki.dir.join(names.key),
     }
+}
+
+/// Looks for the certificate and the key of a CA.
+pub(crate) fn locate(spec: &Cluster, ca: CaFiles) -> [CaFile; 2] {
+    [ca.cert, ca.key].map(|shown| CaFile {
+        on_node: on_node(spec, &shown),
+        // A file on a host that is switched off can't sign either.
+        has_content: stat::has_content(spec.hosts.resolve(&shown)).unwrap_or(false),
+        shown,
+    })
 }
 
 /// Returns the node of a file of the CA, and its path there. The node may have left.

@@ -8,10 +8,11 @@ use etcdha_host::named_paths;
 use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
+use etcdha_inventory::host_files;
 use etcdha_inventory::nodes::SharedFiles;
-use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
-use etcdha_model::PkiSpec;
-use etcdha_plan::is_lost;
+use etcdha_manifest::kubeadm::component::ComponentPod;
+
+use super::host_files::presence;
 
 /// Adds what a pod reads. `pki` is kubeadm's directory for certificates.
 pub(crate) fn add_pod(
@@ -110,33 +111,5 @@ pub(crate) fn lacking_files(
     node: &Node,
     pods: &[ComponentPod],
 ) -> Result<BTreeSet<PathBuf>, FileError> {
-    let pki = certificates_dir(pods);
-    let needed: BTreeSet<_> = pods.iter().flat_map(|pod| pod.needed_files(&pki)).collect();
-    let mut lacking = BTreeSet::new();
-    for path in needed {
-        if is_lost(node, &path)? {
-            lacking.insert(path);
-        }
-    }
-    // A sidecar may write the configuration when the pod starts.
-    let plain = pods.iter().filter(|pod| !pod.has_sidecar());
-    for path in plain.flat_map(|pod| pod.configuration_files(&pki)) {
-        if !stat::has_content(node.path(&path))? {
-            lacking.insert(path);
-        }
-    }
-    Ok(lacking)
-}
-
-/// Returns the directory in which the master of these pods has Kubernetes' CA.
-pub(crate) fn certificates_dir(pods: &[ComponentPod]) -> PathBuf {
-    let named = pods.iter().find_map(ComponentPod::certificates_dir);
-    named.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into())
-}
-
-/// Returns true for the name of a manifest that is neither kubeadm's nor etcdha's.
-pub(crate) fn is_foreign_manifest(name: &str) -> bool {
-    let stem = name.trim_end_matches(".yaml");
-    let is_component = Component::ALL.iter().any(|known| known.name() == stem);
-    !is_component && stem != "etcd" && !stem.starts_with("etcdha")
+    host_files::lacking_files(pods, |path| presence(node, path))
 }

@@ -1,7 +1,7 @@
 //! The backup of a restore. It is opened only when it is needed, because some repairs do without it.
 
+use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_model::SnapshotLocation;
-use etcdha_workflow::snapshot::files::OpenedFiles;
 use etcdha_workflow::snapshot::source::Source;
 use etcdha_workflow::snapshot::store::SnapshotListing;
 

@@ -1,5 +1,6 @@
 //! `etcdha restore` for hosts that are set up: it replaces their data.
 
+use etcdha_planner::commands::restore::choice::ensure_same_moment;
 use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
@@ -97,15 +98,11 @@ pub(super) fn ensure_moment_is_same(
     session.run.fetch_receipts().map_err(receipt_error)?;
     let moment_of = |request: &Request| request.options.as_ref()?.get("at")?.first().cloned();
     let interrupted = session.run.interrupted().and_then(|it| it.request.as_ref());
-    match interrupted.and_then(moment_of) {
-        Some(chosen) if Some(&chosen) != moment_of(session.run.request()).as_ref() => {
-            let what = format!(
-                "an interrupted restore has chosen {chosen}, and --at now means another moment"
-            );
-            Err(CliError::refused(RefusalId::UnfinishedRun, what).fix("finish it: etcdha resume"))
-        }
-        _ => Ok(()),
-    }
+    let chosen = interrupted.and_then(moment_of);
+    Ok(ensure_same_moment(
+        chosen.as_deref(),
+        moment_of(session.run.request()).as_deref(),
+    )?)
 }
 
 /// A planned cluster restore.

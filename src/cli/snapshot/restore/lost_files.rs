@@ -1,6 +1,8 @@
 //! `etcdha restore` for hosts that have lost files, but not their data.
 
+use etcdha_planner::commands::restore::lost_files::RepairRequest;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use etcdha_model::NodeName;
 use etcdha_plan::Receipt;
@@ -47,15 +49,14 @@ pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
     let saved_cluster = record.and_then(|it| it.cluster.id.parse().ok());
     let scope = Scope::cluster(&request.spec);
     ensure_unlocked(&session.run, &scope, args.change)?;
-    let files = files.map(|it| it.opened);
-    let planned = lost_files::plan(
-        request,
-        &restore.inventory,
+    let repair = RepairRequest {
+        spec: request.spec.spec.clone(),
         losses,
-        &restore.file,
-        files,
+        backup: files.map(|it| Arc::new(it.opened)),
         saved_cluster,
-    );
+        wait_seconds: request.add.wait_seconds,
+    };
+    let planned = lost_files::plan(request, restore.inventory, repair, &restore.file);
     let planned = planned.map_err(etcd::observe_error)?;
     block_on(Box::pin(apply_and_report(
         planned, scope, args, session, output,
@@ -69,9 +70,12 @@ async fn apply_and_report(
     session: &Session,
     output: &Output,
 ) -> Outcome {
-    let (spec, masters) = (planned.spec().clone(), planned.masters.clone());
-    let (members, mut remaining) = (planned.members.clone(), planned.problems.clone());
-    let quorum_problem = planned.quorum_problem.clone();
+    let spec = planned.spec().clone();
+    let repair = planned.repair();
+    let masters = repair.masters();
+    let members = repair.members();
+    let mut remaining = repair.problems();
+    let quorum_problem = repair.quorum_problem().map(str::to_owned);
     let change = Change {
         plan: planned.plan.clone(),
         args: args.change,

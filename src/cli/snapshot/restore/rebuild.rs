@@ -2,13 +2,15 @@
 
 use clap::Args;
 use etcdha_model::counted;
-use etcdha_planner::commands::restore::rebuild::Lost;
+use etcdha_planner::commands::restore::rebuild::{Lost, NewHost, RebuildRequest};
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
-use etcdha_workflow::apply::rebuild::{self, NewHost, PlannedRebuild, RebuildRequest, Reported};
+use etcdha_workflow::ObserveError;
+use etcdha_workflow::apply::rebuild::{self, PlannedRebuild, Reported};
+use etcdha_workflow::apply::{self, ApplyRequest};
 use etcdha_workflow::snapshot::source::Source;
-use etcdha_workflow::{ObserveError, apply};
 use serde::Serialize;
+use std::sync::Arc;
 
 use super::backup::Files;
 use super::dispatch::Restore;
@@ -83,45 +85,48 @@ pub(super) fn run(
     request.is_reviewed = is_reviewed(args.change, output);
     // Two members are better than none, and the report names the risk.
     request.add.allow_two = true;
-    let request = RebuildRequest {
-        apply: request,
-        file: restore.file,
+    let rebuild = RebuildRequest {
+        spec: request.spec.spec.clone(),
+        cluster_file: restore.file.contents,
+        cluster_file_path: request.file.clone(),
         lost,
         snapshot: absolute_location(&source.location)?,
-        opened: source.file.clone(),
         details: source.details(false),
-        backup: files.opened,
+        backup: Arc::new(files.opened),
         has_other_files: files.are_of_other_snapshot,
-        warning,
         skip_hash_check: args.skip_hash_check,
         allow_newer: args.allow_newer,
+        wait_seconds: request.add.wait_seconds,
+        old_master: None,
+        ca_place: None,
     };
     block_on(Box::pin(plan_and_apply(
-        request, source, args, session, output,
+        request, rebuild, warning, source, args, session, output,
     )))?
 }
 
 async fn plan_and_apply(
+    apply: ApplyRequest,
     request: RebuildRequest,
+    warning: Option<String>,
     source: &Source,
     args: &CommonArgs,
     session: &Session,
     output: &Output,
 ) -> Outcome {
-    let scope = Scope::cluster(&request.apply.spec)
-        .and("frontend")
-        .and("nodes");
+    let scope = Scope::cluster(&apply.spec).and("frontend").and("nodes");
     ensure_unlocked(&session.run, &scope, args.change)?;
     let snapshot = request.snapshot.display().to_string();
     let checking = output.progress("checking the backup and the hosts");
-    let planned = Box::pin(rebuild::plan(request)).await;
+    let planned = Box::pin(rebuild::plan(apply, request, source.file.clone())).await;
     if matches!(planned, Ok(_) | Err(ObserveError::Refused(_))) {
         checking.done();
     }
-    let planned: PlannedRebuild = planned.map_err(|error| match error {
+    let mut planned: PlannedRebuild = planned.map_err(|error| match error {
         ObserveError::Refused(refusal) => refused(refusal),
         error => etcd::observe_error(error),
     })?;
+    planned.plan.notes.splice(0..0, warning);
     let (spec, first_revision) = (planned.spec.clone(), planned.first_revision);
     let snapshot = (!planned.keeps_data).then_some(snapshot);
     let change = Change {

@@ -1,6 +1,8 @@
 //! Plans the calls of kubeadm that make a host a node, and a node a master.
 
+use etcdha_plan::ApiClient;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::path::PathBuf;
 
 use etcdha_inventory::control_plane::{ConfigMap, ELECTED};
@@ -189,10 +191,7 @@ pub fn control_planes(request: &Planning<NodesRequest>, facts: &ClusterNodes) ->
             steps.push(kubeadm(request, facts, node, JoinPart::ControlPlane).independent());
         }
         let certificates = facts.kubeadm.config.certificates_dir();
-        steps.push(step(Action::AllowKubeletAccess(AllowKubeletAccess {
-            api: facts.api.clone(),
-            certificate: certificates.join("apiserver-kubelet-client.crt"),
-        })));
+        steps.push(step(allow_kubelet_access(&facts.api, certificates)));
         let own = clients::api_of(&request.spec, &node.member, &facts.source);
         steps.push(clients::wait(facts, node, own.url, COMPONENT_TIMEOUT));
         for component in ELECTED {
@@ -262,4 +261,15 @@ fn kubeadm(
         more_patches: more_patches.map(PathBuf::from),
     };
     Step::new(&member.name, Action::KubeadmJoin(Box::new(join)))
+}
+
+pub(crate) const KUBELET_CLIENT_CERTIFICATE: &str = "apiserver-kubelet-client.crt";
+
+/// Returns the step for a master whose certificates kubeadm has just issued. The cluster may be older
+/// than that kubeadm, and lack a binding that they need.
+pub(crate) fn allow_kubelet_access(api: &ApiClient, certificates_dir: &Path) -> Action {
+    Action::AllowKubeletAccess(AllowKubeletAccess {
+        api: api.clone(),
+        certificate: certificates_dir.join(KUBELET_CLIENT_CERTIFICATE),
+    })
 }

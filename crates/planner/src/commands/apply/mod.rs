@@ -7,6 +7,7 @@ pub mod absent;
 pub mod addons;
 pub mod clients;
 pub mod create;
+pub mod defaults;
 pub mod dns;
 pub mod endpoint;
 pub mod etcd_changes;
@@ -27,3 +28,4 @@ pub mod stage;
 pub mod still_used;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod wipe;

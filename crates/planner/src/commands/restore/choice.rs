@@ -244,5 +244,21 @@ pub fn ensure_disks_have_more(
     }
 }
 
+/// Refuses to continue an interrupted restore, which has `chosen` a moment, with another one.
+///
+/// # Errors
+/// `unfinished-run`.
+pub fn ensure_same_moment(chosen: Option<&str>, now_meant: Option<&str>) -> Result<(), Refusal> {
+    let Some(chosen) = chosen.filter(|_| chosen != now_meant) else {
+        return Ok(());
+    };
+    let what =
+        format!("an interrupted restore has chosen {chosen}, and --at now means another moment");
+    Err(Refusal::new(
+        RefusalId::UnfinishedRun,
+        what,
+        "finish it: etcdha resume",
+    ))
+}
 #[cfg(test)]
 mod tests;

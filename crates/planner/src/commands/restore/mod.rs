@@ -1,10 +1,13 @@
 //! `restore` and `snapshot restore`.
 //!
 //! [`crate::loss`] names the repair that loses least, and `choice.rs` turns that into what `restore`
-//! does. `rebuild.rs` and `cluster/` then decide within one procedure each.
+//! does. `lost_files/`, `cluster/` and `rebuild/` then plan one procedure each.
 
 pub mod choice;
 pub mod cluster;
+mod disk;
+pub mod lost_files;
 pub mod member;
+pub mod old_master;
 pub mod rebuild;
 pub mod snapshot_notes;

@@ -8,8 +8,13 @@ pub(crate) mod certificates;
 pub(crate) mod clusters;
 mod disagreement;
 mod failures;
+mod hazards;
+mod lost_files;
+mod master_files;
 mod membership;
 mod plans;
+mod rebuild;
+mod reset;
 mod restore;
 mod rules;
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use etcdha_examples::name;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::etcd::{ClusterView, MemberView, NOSPACE};
-use etcdha_model::MemberId;
+use etcdha_model::{EtcdVersion, MemberId};
 use etcdha_plan::{Action, Step};
 
 use crate::simulator::Simulator;
@@ -54,10 +54,38 @@ pub(super) fn apply_checked(simulator: &mut Simulator, step: &Step, options: &Op
         _ => {}
     }
     let before = ids(inventory);
+    let listed = view(inventory).clone();
     simulator.apply(step);
     assert_eq!(ids(&simulator.inventory), before, "the cluster has split");
     if let Action::RestartMember(restart) = &step.action {
         check_release(&simulator.inventory, restart.id);
+        check_database(&simulator.inventory, &listed, restart.id);
+    }
+}
+
+/// Checks that a member's database suits the files that it has just started with. `before` is the
+/// cluster as it was until then.
+fn check_database(inventory: &Inventory, before: &ClusterView, id: MemberId) {
+    let host = inventory.host(&name(id.0)).unwrap();
+    let member = before.member(id).unwrap();
+    let quota = host
+        .setup
+        .known()
+        .and_then(|setup| setup.value("quota-backend-bytes"));
+    if let (Some(quota), Ok(status)) = (quota, &member.status) {
+        assert!(
+            status.db_size < quota.parse().unwrap(),
+            "a database exceeds its quota"
+        );
+    }
+    // From 3.6 on, a member takes the member list from its database.
+    let reads_list = |release: Option<EtcdVersion>| release.map(|it| it.minor() >= (3, 6));
+    if reads_list(member.release()) == Some(false)
+        && reads_list(host.installed_release()) == Some(true)
+    {
+        let stored = &host.database.known().unwrap().members;
+        let stored = Vec::from_iter(stored.iter().map(|member| MemberId(member.id)));
+        assert_eq!(stored, ids(inventory), "a member starts with another list");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads the running master that new ones are to be like.
 
+use etcdha_inventory::backup_files::is_foreign_manifest;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -18,7 +19,6 @@ use etcdha_planner::member_files::MANIFEST_MODE;
 use crate::apply::observe::{self, no_apiserver};
 use crate::apply::{ApplyRequest, shared_files};
 use crate::hosts::kubelet;
-use crate::hosts::pod_files::is_foreign_manifest;
 use crate::{ObserveError, Refusal};
 
 /// Longest wait for a component that has restarted to renew its lease, in seconds.

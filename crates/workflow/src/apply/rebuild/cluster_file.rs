@@ -1,35 +1,19 @@
-//! Finds the cluster file for a rebuild: the operator's own or the backup's, with the hosts that
-//! take the place of the lost ones.
+//! Finds the cluster file for a restore: the operator's own, or else the backup's.
 
-use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin};
 use etcdha_host::files;
-use etcdha_model::{
-    ClusterSpec, MemberSpec, MemberState, NodeName, Role, SshDestination, Topology, decode_text,
-    node_path,
-};
-use etcdha_plan::{Action, FileExpectation, FileToPut, PutFiles, Step, Target, WriteFile};
+use etcdha_inventory::backup_files::OpenedFiles;
+use etcdha_model::{ClusterSpec, decode_text};
+use etcdha_planner::commands::restore::rebuild::{ClusterFileContents, NewHost, with_hosts};
 
 use crate::config::file::{ClusterFile, ClusterFileError, DEFAULT_PATHS, parse_cluster_file};
-use crate::snapshot::files::OpenedFiles;
-
-/// A host that takes the place of a lost member.
-#[derive(Clone, Debug)]
-pub struct NewHost {
-    pub name: NodeName,
-    pub address: IpAddr,
-    pub extra_addresses: Vec<IpAddr>,
-}
 
 /// The cluster file as it is going to be.
 #[derive(Clone, Debug)]
 pub struct RebuildFile {
     pub file: ClusterFile,
-    pub(super) text: String,
-    /// What is at its path now.
-    on_disk: Option<Vec<u8>>,
+    pub contents: ClusterFileContents,
 }
 
 impl RebuildFile {
@@ -61,196 +45,7 @@ impl RebuildFile {
         }
         Ok(Some(Self {
             file,
-            text,
-            on_disk,
+            contents: ClusterFileContents { text, on_disk },
         }))
-    }
-
-    /// Returns true if the operator's machine has no cluster file yet.
-    pub fn is_from_backup(&self) -> bool {
-        self.on_disk.is_none()
-    }
-
-    /// Returns the steps that write it to `path`. A file from the backup comes with those that it
-    /// names, unless the operator has them.
-    pub(super) fn steps(&self, path: &Path, backup: &OpenedFiles) -> Vec<Step> {
-        let mut actions = Vec::new();
-        let directory = path.parent().unwrap_or(path);
-        let named = backup.of(Origin::Operator);
-        let named = named.filter(|it| self.is_from_backup() && it.purpose == FilePurpose::Default);
-        let named = named.map(|file| FileToPut {
-            path: directory.join(file.path.strip_prefix("/").unwrap_or(file.path)),
-            mode: 0o600,
-            contents: file.contents.to_vec().into(),
-        });
-        let named: Vec<_> = named.filter(|file| !file.path.exists()).collect();
-        if !named.is_empty() {
-            let what = "the files that the cluster file names";
-            actions.push(Action::PutFiles(PutFiles::new(what, named)));
-        }
-        let present = self.on_disk.as_deref();
-        if present.is_none_or(|bytes| decode_text(bytes).is_ok_and(|it| it != self.text)) {
-            actions.push(Action::WriteFile(WriteFile {
-                what: format!("the cluster file {}", path.display()),
-                path: path.to_owned(),
-                mode: 0o644,
-                contents: self.text.clone(),
-                expect: present.map_or(FileExpectation::Absent, FileExpectation::of),
-                starts: None,
-            }));
-        }
-        let steps = actions.into_iter();
-        steps.map(|it| Step::new(Target::Operator, it)).collect()
-    }
-}
-
-/// Returns the cluster with these hosts as its etcd members, or `None` if nothing would change.
-fn with_hosts(mut spec: ClusterSpec, hosts: &[NewHost]) -> Option<ClusterSpec> {
-    let is_entry = |host: &NewHost, member: &MemberSpec| {
-        host.name == member.name && host.address == member.address
-    };
-    let (old, others): (Vec<_>, Vec<_>) =
-        (spec.members.drain(..)).partition(|member| member.roles.contains(&Role::Etcd));
-    let is_known = |host| old.iter().any(|member| is_entry(host, member));
-    if hosts.is_empty() || (hosts.len() == old.len() && hosts.iter().all(is_known)) {
-        return None;
-    }
-    let destination = old.iter().find_map(|member| member.ssh.as_deref());
-    let user = destination.and_then(|it| SshDestination::parse(it)?.user);
-    for host in hosts {
-        let same = old.iter().find(|member| is_entry(host, member));
-        spec.members
-            .push(same.cloned().unwrap_or_else(|| MemberSpec {
-                extra_addresses: host.extra_addresses.clone(),
-                ssh: Some(match user {
-                    Some(user) => format!("{user}@{}", host.address),
-                    None => host.address.to_string(),
-                }),
-                ..MemberSpec::new(host.name.clone(), host.address, spec.topology)
-            }));
-    }
-    let is_reused = |member: &MemberSpec| {
-        let mut hosts = hosts.iter();
-        hosts.any(|host| host.name == member.name || host.address == member.address)
-    };
-    spec.absent.retain(|member| !is_reused(member));
-    // With these entries, `status` notices an old master that comes back.
-    let gone = old.iter().filter(|member| !is_reused(member));
-    spec.absent.extend(gone.map(|member| MemberSpec {
-        state: Some(MemberState::Absent),
-        ..member.clone()
-    }));
-    let first = hosts.first()?;
-    for path in spec
-        .pki
-        .ca
-        .iter_mut()
-        .flat_map(|it| [&mut it.cert, &mut it.key])
-    {
-        if let Some((_, on_host)) = node_path(path) {
-            *path = PathBuf::from(format!("{}:{}", first.name, on_host.display()));
-        }
-    }
-    spec.members.extend(others);
-    Some(spec)
-}
-
-/// Returns the cluster as it was declared when the backup was saved.
-pub(super) fn saved(backup: &OpenedFiles) -> Option<ClusterSpec> {
-    let text = decode_text(backup.cluster_file()?).ok()?;
-    Some(ClusterSpec::parse(&text).ok()?.spec)
-}
-
-/// Returns the masters and etcd members that the cluster had when the backup was saved.
-pub(super) fn former_members(backup: &OpenedFiles, topology: Topology) -> Vec<MemberSpec> {
-    let saved = saved(backup);
-    let declared = saved.iter().flat_map(ClusterSpec::all_but_workers);
-    let mut members: Vec<_> = declared.cloned().collect();
-    if let Some(master) = backup.saved.host(Origin::Master)
-        && let (Ok(name), Some(address)) = (master.name.parse(), master.addresses.first())
-        && members.iter().all(|member| member.address != *address)
-    {
-        let mut member = MemberSpec::new(name, *address, topology);
-        member.roles.insert(Role::ControlPlane);
-        members.push(member);
-    }
-    members
-}
-
-/// Declares the former masters at addresses that the file does not have as absent, for this run
-/// only. `apply` then recognizes their addresses in kubeconfigs, and replaces them by an endpoint.
-pub(super) fn add_lost_masters(spec: &mut ClusterSpec, former: &[MemberSpec]) {
-    for old in former
-        .iter()
-        .filter(|it| it.roles.contains(&Role::ControlPlane))
-    {
-        let entries = || spec.members.iter().chain(&spec.absent);
-        if entries().any(|entry| entry.address == old.address) {
-            continue;
-        }
-        let name = if entries().any(|entry| entry.name == old.name) {
-            format!("{}-lost", old.name).parse().ok()
-        } else {
-            Some(old.name.clone())
-        };
-        // Without a way to log in, its host is never touched.
-        let entry = name.map(|name| MemberSpec {
-            name,
-            root: None,
-            ssh: None,
-            state: Some(MemberState::Absent),
-            ..old.clone()
-        });
-        spec.absent.extend(entry);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FILE: &str = "apiVersion: etcdha.dev/v1alpha1
-kind: Cluster
-name: prod
-etcd: {version: 3.5.30}
-pki: {ca: {cert: 'm1:/pki/ca.crt', key: 'm1:/pki/ca.key'}}
-members:
-- {name: m1, address: 10.0.0.11, ssh: admin@m1}
-- {name: w1, address: 10.0.0.21, ssh: admin@w1, roles: [worker]}
-";
-
-    fn host(name: &str, address: &str) -> NewHost {
-        NewHost {
-            name: name.parse().unwrap(),
-            address: address.parse().unwrap(),
-            extra_addresses: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn new_hosts_replace_the_masters_once() {
-        let hosts = [host("m4", "10.0.0.14")];
-        let changed = with_hosts(ClusterSpec::parse(FILE).unwrap().spec, &hosts).unwrap();
-        let spec = ClusterSpec::parse(&changed.render_short()).unwrap().spec;
-        let names = |list: &[MemberSpec]| Vec::from_iter(list.iter().map(|it| it.name.to_string()));
-        assert_eq!(names(&spec.members), ["m4", "w1"]);
-        assert_eq!(names(&spec.absent), ["m1"]);
-        assert_eq!(spec.members[0].ssh.as_deref(), Some("admin@10.0.0.14"));
-        assert_eq!(
-            spec.pki.ca.as_ref().unwrap().key,
-            Path::new("m4:/pki/ca.key")
-        );
-        assert_eq!(with_hosts(spec, &hosts), None);
-    }
-
-    #[test]
-    fn a_master_that_keeps_its_name_at_another_address_is_remembered_without_a_login() {
-        let before = ClusterSpec::parse(FILE).unwrap().spec;
-        let mut spec = with_hosts(before.clone(), &[host("m1", "10.0.0.14")]).unwrap();
-        add_lost_masters(&mut spec, &before.members);
-        let [lost] = &spec.absent[..] else {
-            panic!("{:?}", spec.absent);
-        };
-        assert_eq!((lost.name.as_str(), lost.ssh.as_deref()), ("m1-lost", None));
     }
 }

@@ -1,4 +1,4 @@
-//! The Nodes of a rebuilt cluster: the old masters' give way, and the others must report again.
+//! Reads the Nodes of a restored cluster, and waits until their kubelets report again.
 //!
 //! Invariant: a Node's status proves nothing here, because it comes from the snapshot.
 
@@ -6,11 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, list_nodes};
-use etcdha_manifest::kubeadm::component::ComponentPod;
-use etcdha_plan::{
-    Action, AllowKubeletAccess, ApiClient, DeleteNode, Poll, ReleaseLeadership, Step, Target,
-};
-use etcdha_planner::commands::apply::newcomers::successor::{OldMaster, take_over};
+use etcdha_inventory::rebuilding::RestoredNodes;
+use etcdha_plan::{ApiClient, Poll};
+use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
+use etcdha_planner::commands::restore::rebuild::model_node;
 use etcdha_planner::credentials::ADMIN_CONF;
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
@@ -18,10 +17,7 @@ use tokio::time::sleep;
 use crate::apiserver::api::Api;
 use crate::apply::observe::{find_source, no_apiserver};
 use crate::apply::{ApplyRequest, preflight};
-use crate::hosts::pod_files::certificates_dir;
 use crate::{Cluster, ObserveError, Refusal};
-
-pub(super) const KUBELET_CLIENT_CERTIFICATE: &str = "apiserver-kubelet-client.crt";
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -35,22 +31,11 @@ fn unanswered(error: &ApiError) -> Refusal {
     no_apiserver(&[error.to_string()])
 }
 
-/// Returns the step for a master whose certificates kubeadm has just issued. The cluster may be older
-/// than that kubeadm, and lack a binding that they need.
-pub(super) fn allow_kubelet_access(api: &ApiClient, pods: &[ComponentPod]) -> Action {
-    Action::AllowKubeletAccess(AllowKubeletAccess {
-        api: api.clone(),
-        certificate: certificates_dir(pods).join(KUBELET_CLIENT_CERTIFICATE),
-    })
-}
-
-/// Lets the first master's Node take over from that of `model`, and deletes the Nodes of all
-/// other masters. None of those has joined yet.
-pub(super) async fn replace_masters(
+/// Reads the Nodes, as soon as the kubelet of the first master has registered its own.
+pub(super) async fn observe(
     request: &ApplyRequest,
-    model: &OldMaster,
-    first_revision: i64,
-) -> Result<Vec<Step>, ObserveError> {
+    old: &OldMaster,
+) -> Result<RestoredNodes, ObserveError> {
     let (spec, timeout) = (&request.spec, request.access.timeout);
     let look = async || {
         let (first, api, access) = find_source(spec, &preflight::reachable(spec), timeout).await?;
@@ -64,39 +49,17 @@ pub(super) async fn replace_masters(
     let may_pass = |error: &ObserveError| matches!(error, ObserveError::Refused(_));
     let poll = Poll::for_seconds(request.add.wait_seconds, INTERVAL);
     let (first, api, access, listed) = poll.retry(may_pass, look).await?;
-    let masters = listed.iter().filter(|node| node.is_control_plane);
-    let (own, old): (Vec<_>, Vec<_>) = masters.partition(|node| node.name == first.as_str());
-    let release = ReleaseLeadership {
-        api: api.clone(),
-        first_revision,
-    };
-    let mut steps = vec![Step::new(
-        Target::Cluster,
-        Action::ReleaseLeadership(release),
-    )];
-    steps.push(Step::new(&first, allow_kubelet_access(&api, &model.pods)));
-    if own.is_empty() {
-        let model = old.iter().min_by_key(|node| node.name != model.name);
-        let object = match model {
-            Some(model) => {
-                access
-                    .object(&format!("/api/v1/nodes/{}", model.name))
-                    .await
-            }
-            None => Ok(None),
-        };
-        let object = object.map_err(|it| unanswered(&it))?.unwrap_or_default();
-        let mark = take_over(&api, first.as_str(), &object);
-        steps.push(Step::new(&first, Action::MarkMaster(mark)));
+    let mut model = None;
+    if let Some(name) = model_node(&listed, &first, old) {
+        let object = access.object(&format!("/api/v1/nodes/{name}")).await;
+        model = object.map_err(|it| unanswered(&it))?;
     }
-    for node in old {
-        let (api, name) = (api.clone(), node.name.clone());
-        steps.push(Step::new(
-            Target::Cluster,
-            Action::DeleteNode(DeleteNode { api, name }),
-        ));
-    }
-    Ok(steps)
+    Ok(RestoredNodes {
+        first,
+        api,
+        listed,
+        model: model.unwrap_or_default(),
+    })
 }
 
 /// Which nodes have reported to the rebuilt control plane.

@@ -1,6 +1,7 @@
 //! Finds out whose snapshot is to be restored, by comparing it with the hosts and the members that
 //! answer.
 
+use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, signers_in};
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_formats::datadir::bolt::Image;
@@ -16,7 +17,6 @@ use jiff::Timestamp;
 use super::ClusterRestoreRequest;
 use super::snapshot::snapshot_file;
 use super::undeclared::has_url;
-use crate::snapshot::files::{KUBERNETES_SIGNER, signers_in};
 
 /// Reads the snapshot's members. The relation is unknown until [`compare`] is called.
 pub(super) fn find(request: &ClusterRestoreRequest, hosts: &[ObservedMember]) -> SnapshotOrigin {

@@ -1,5 +1,6 @@
 //! Chooses the hosts whose files go into a backup, and has each of them encrypt its own.
 
+use etcdha_inventory::backup_files::signer_in;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ use etcdha_inventory::EtcdSetup;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{MemberSpec, ServiceSpec, Sha256, bytes, hex};
 
-use super::host::{etcd_setup, of_master, of_member, pod_of, signer_in};
+use super::host::{etcd_setup, of_master, of_member, pod_of};
 use crate::Cluster;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::files::operator_node;

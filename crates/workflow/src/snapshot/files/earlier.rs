@@ -6,9 +6,10 @@
 //! CA, service account key or minor release of Kubernetes.
 
 use etcdha_formats::snapshot::saved_files::{FilePurpose, SavedFiles, SavedHost};
+use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_model::SnapshotLocation;
 
-use super::{OpenedFiles, open};
+use super::open;
 use crate::snapshot::source::{Source, SourceRequest};
 use crate::snapshot::store::SnapshotListing;
 

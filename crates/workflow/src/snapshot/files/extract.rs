@@ -1,5 +1,6 @@
 //! Writes a backup into a directory in the clear, for use with other tools.
 
+use etcdha_inventory::backup_files::OpenedFiles;
 use std::io::{self, Seek, Write};
 use std::path::Path;
 
@@ -8,7 +9,6 @@ use etcdha_host::staged::StagedFile;
 use etcdha_host::stat;
 use etcdha_model::RefusalId;
 
-use super::OpenedFiles;
 use crate::snapshot::source::Source;
 use crate::{ObserveError, Refusal};
 

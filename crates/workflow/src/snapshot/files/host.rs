@@ -1,5 +1,9 @@
 //! Lists what a backup needs of one host. Nothing is encrypted here.
 
+use etcdha_inventory::backup_files::{
+    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_EXTRA_FLAGS, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG,
+    SIGNERS, is_foreign_manifest, signer_in,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -15,25 +19,12 @@ use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
-use etcdha_pki::inspect::{self, CertificateFacts, first_certificate};
 use etcdha_pki::{RevocationList, key_beside};
 use etcdha_plan::is_lost;
 
 use crate::hosts::encryption;
-use crate::hosts::pod_files::{add_pod, files_below, is_foreign_manifest, lacking_files};
+use crate::hosts::pod_files::{add_pod, files_below, lacking_files};
 use crate::hosts::{etcd_service, kubelet};
-
-/// Where kubeadm writes the manifest of a stacked etcd.
-pub const ETCD_MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
-/// The kubelet's configuration, as kubeadm writes it.
-pub const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
-/// The settings of the kubelet that kubeadm keeps for each node, from 1.34 on.
-pub const KUBELET_INSTANCE_CONFIG: &str = "/var/lib/kubelet/instance-config.yaml";
-/// The flags that kubeadm gives the kubelet.
-pub const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
-
-/// The files in which packages let operators add flags.
-pub const KUBELET_EXTRA_FLAGS: [&str; 2] = ["/etc/default/kubelet", "/etc/sysconfig/kubelet"];
 
 /// The files of a master's kubelet.
 const KUBELET_FILES: [&str; 5] = [
@@ -43,25 +34,6 @@ const KUBELET_FILES: [&str; 5] = [
     KUBELET_EXTRA_FLAGS[0],
     KUBELET_EXTRA_FLAGS[1],
 ];
-
-/// The name of Kubernetes' CA among a host's signers.
-pub(crate) const KUBERNETES_SIGNER: &str = "Kubernetes CA";
-
-/// The keys that all masters share, below kubeadm's directory for certificates: the name of each,
-/// its public file and its private file.
-pub(super) const SIGNERS: [(&str, &str, &str); 3] = [
-    (KUBERNETES_SIGNER, "ca.crt", "ca.key"),
-    ("front proxy CA", "front-proxy-ca.crt", "front-proxy-ca.key"),
-    ("service account key", "sa.pub", "sa.key"),
-];
-
-/// Returns true for either half of a key that all masters share.
-pub(crate) fn is_signers_file(path: &Path) -> bool {
-    let mut names = SIGNERS
-        .iter()
-        .flat_map(|(_, public, private)| [public, private]);
-    names.any(|name| path.ends_with(name))
-}
 
 /// The files that have been listed so far.
 struct Listing<'a> {
@@ -190,23 +162,6 @@ impl<'a> Listing<'a> {
         }
         Ok(())
     }
-}
-
-/// Identifies a CA by its public key, so that it stays the same when its certificate is renewed.
-pub(crate) fn signer_in(certificate: Option<&[u8]>) -> Option<String> {
-    Some(signer_of(&first_certificate(certificate?).ok()?))
-}
-
-/// Like [`signer_in`], for every certificate of a bundle.
-pub(crate) fn signers_in(bundle: &[u8]) -> Vec<String> {
-    inspect::read(bundle)
-        .certificates()
-        .map(signer_of)
-        .collect()
-}
-
-fn signer_of(certificate: &CertificateFacts) -> String {
-    hex(&Sha256::digest(&certificate.public_key.key))
 }
 
 /// Identifies the keys that a master shares with all others, as far as it has them.

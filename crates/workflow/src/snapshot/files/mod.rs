@@ -9,7 +9,6 @@ mod earlier;
 mod extract;
 mod host;
 mod open;
-mod pairs;
 mod place;
 
 pub(super) use collect::{CarriedFiles, FILE_PREFIX, files_in_use};
@@ -18,14 +17,7 @@ pub use earlier::{open_earlier, open_last_complete};
 pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
 pub(super) use host::etcd_setup;
-pub use host::{
-    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_EXTRA_FLAGS, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG,
-};
-pub(crate) use host::{
-    KUBERNETES_SIGNER, is_signers_file, of_master, signer_in, signers_in, signers_of,
-};
-pub use open::{OpenedFile, OpenedFiles, open};
-pub use pairs::check_pairs;
-pub(crate) use pairs::{service_account_warning, unusable_keys};
+pub(crate) use host::{of_master, signers_of};
+pub use open::open;
 pub(super) use place::has_local_address;
 pub use place::{is_elsewhere, outlives_host};

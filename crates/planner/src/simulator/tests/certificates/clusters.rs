@@ -36,7 +36,7 @@ fn days(count: i64) -> SignedDuration {
     SignedDuration::from_hours(24 * count)
 }
 
-fn subject(common_name: &str) -> Name {
+pub(crate) fn subject(common_name: &str) -> Name {
     let subject = Subject {
         common_name: Some(common_name.to_owned()),
         ..Subject::default()
@@ -44,7 +44,7 @@ fn subject(common_name: &str) -> Name {
     subject.to_name().unwrap()
 }
 
-fn key() -> PrivateKey {
+pub(crate) fn key() -> PrivateKey {
     PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap()
 }
 
@@ -107,7 +107,12 @@ impl Pki {
     }
 
     pub(crate) fn inventory(self) -> Inventory {
-        let spec = spec_of(3);
+        self.inventory_on(3)
+    }
+
+    /// Returns this many hosts that run etcd, of which the first three are members.
+    pub(crate) fn inventory_on(self, hosts: u64) -> Inventory {
+        let spec = spec_of(hosts);
         let mut inventory = inventory(&spec, view(&[(1, true), (2, true), (3, true)]), POD);
         let start = inventory.collected_at - days(AGE);
         let for_clients = ca("clients", start, AGE + self.ca_days);

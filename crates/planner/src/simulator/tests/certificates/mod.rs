@@ -213,3 +213,49 @@ fn a_rotation_can_be_killed_after_every_step_and_replaces_only_its_own_ca() {
         });
     }
 }
+
+#[test]
+fn a_renewal_in_the_middle_of_a_rotation_cuts_no_member_off() {
+    let mut start = Pki::USUAL.inventory();
+    prepare_rotation(&mut start, false);
+    let rotation = Request::Certificates(CertificateRequest::RotateCa(RotateOptions::default()));
+    let options = Options::default();
+    let mut running = Cluster::new(start);
+    for step in &running.plan(&rotation, &options).steps {
+        running.apply(step);
+        for renewal in [
+            CertificateRequest::RENEW_ALL,
+            CertificateRequest::RenewCa { validity: None },
+        ] {
+            let mut killed = running.clone();
+            killed.simulator.settle();
+            let Ok(renewal) = plan(
+                &Request::Certificates(renewal),
+                &options,
+                &killed.simulator.inventory,
+            ) else {
+                continue;
+            };
+            renewal.steps.iter().for_each(|step| killed.apply(step));
+            if killed.is_rotating() {
+                killed.finish(&rotation, &options);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_rotation_leaves_no_etcd_behind_that_trusts_only_the_old_ca() {
+    let mut start = Pki::USUAL.inventory_on(4);
+    prepare_rotation(&mut start, false);
+    let request = CertificateRequest::RotateCa(RotateOptions::default());
+    if plan(
+        &Request::Certificates(request.clone()),
+        &Options::default(),
+        &start,
+    )
+    .is_ok()
+    {
+        interrupt_everywhere(request, start, |_| {});
+    }
+}

@@ -1,0 +1,259 @@
+//! `restore` on bare hosts: rebuilds a lost cluster from a backup.
+//!
+//! It is the creation of a cluster with three differences: the CAs and keys come from the backup,
+//! etcd starts on the snapshot, and kubeadm leaves the objects in it alone. Once the first master
+//! serves, `apply` does the rest. `target.rs` decides whether the hosts are bare, `phase.rs` has the
+//! order, and each other file plans one part.
+
+mod cluster_file;
+mod data;
+mod files;
+mod kept_masters;
+mod kubeadm_config;
+mod member_files;
+mod nodes;
+mod old_hosts;
+mod phase;
+mod request;
+mod target;
+
+pub use cluster_file::{ClusterFileContents, NewHost, with_hosts};
+pub use data::{key_prefix, member_restore, readable, restored_members};
+use etcdha_inventory::Inventory;
+use etcdha_inventory::rebuilding::Rebuilding;
+use etcdha_inventory::remains::{RebuildMarker, marker_location};
+use etcdha_model::{Refusal, counted, some_of};
+use etcdha_plan::{Action, DataReplacement, InitPart, KubeadmInit, Plan, Step};
+pub use files::{CaPlace, place_ca};
+pub use kubeadm_config::has_replaced_members;
+pub use nodes::model_node;
+pub use old_hosts::{ensure_silent, former_ports};
+pub use phase::Phase;
+pub use request::{PathsToExamine, RebuildRequest};
+pub use target::{COMMAND, Lost, Target, decide, target};
+
+use super::disk::Disk;
+use crate::commands::apply::external_etcd;
+use crate::commands::apply::stage::of_steps;
+use crate::guards::known::{not_collected, require_present};
+
+/// What has been decided before the first change, and holds for all phases.
+pub struct Rebuild {
+    pub request: RebuildRequest,
+    pub marker: RebuildMarker,
+}
+
+fn facts_of(inventory: &Inventory) -> Result<&Rebuilding, Refusal> {
+    require_present(&inventory.rebuilding, "the state of the hosts")
+}
+
+/// Checks that a cluster could work with this backup. It comes before the checks of the hosts, because
+/// those are of no use with another backup.
+///
+/// # Errors
+/// The backup lacks something, or does not suit what is kept.
+pub fn check_backup(request: &RebuildRequest, inventory: &Inventory) -> Result<(), Refusal> {
+    let RebuildRequest {
+        spec, backup, lost, ..
+    } = request;
+    let snapshot = &facts_of(inventory)?.snapshot;
+    files::ensure_complete(spec, backup, &snapshot.summary.encryption_keys, inventory)?;
+    if request.has_other_files {
+        files::ensure_same_ca(backup, snapshot)?;
+    }
+    if !lost.keeps_data {
+        data::ensure_fits(spec, snapshot, request.old_master.as_ref())?;
+    }
+    if lost.keeps_masters {
+        kept_masters::check(request, inventory)?;
+    }
+    Ok(())
+}
+
+/// Names the command in a plan. This also holds for a plan with only the phases of `apply`.
+pub fn name_plan(request: &RebuildRequest, plan: &mut Plan) {
+    let spec = &request.spec;
+    let hosts = match request.old_master {
+        Some(_) => counted(spec.control_planes().count(), "master"),
+        None => counted(spec.etcd_members().count(), "member"),
+    };
+    COMMAND.clone_into(&mut plan.command);
+    plan.headline = format!("rebuild cluster {} from its backup ({hosts})", spec.name);
+}
+
+impl Rebuild {
+    /// # Errors
+    /// The hosts have other data, or the clock is wrong.
+    pub fn new(request: RebuildRequest, inventory: &Inventory) -> Result<Self, Refusal> {
+        let marker = data::decide(&request, inventory)?;
+        Ok(Self { request, marker })
+    }
+
+    /// Returns the phases that are left.
+    pub fn phases(&self) -> Vec<Phase> {
+        let mut phases = Phase::ALL.to_vec();
+        if self.request.lost.has_master {
+            phases.retain(|phase| matches!(phase, Phase::KubeadmConfig | Phase::TakeOver));
+        }
+        phases
+    }
+
+    /// Plans what is missing of one phase.
+    ///
+    /// # Errors
+    /// A host has a file or data that is not the backup's.
+    pub fn plan(&self, phase: Phase, inventory: &Inventory) -> Result<Plan, Refusal> {
+        let request = &self.request;
+        let facts = facts_of(inventory)?;
+        let restores_data = self.marker.cluster_id.is_some();
+        let steps = match phase {
+            Phase::SupplyEtcd => facts.supplies.clone(),
+            Phase::ClusterFile => request.cluster_file.steps(
+                &request.cluster_file_path,
+                &request.backup,
+                inventory,
+            )?,
+            Phase::Files => self.files(inventory)?,
+            Phase::Etcd(part) if restores_data => {
+                external_etcd::plan(&request.spec, &facts.external, part)?
+            }
+            Phase::Data if restores_data => {
+                data::plan(request, facts, self.marker.first_revision)?.steps
+            }
+            Phase::FirstMaster => Vec::from_iter(self.first_master(facts)?),
+            Phase::KeptMasters if request.lost.keeps_masters => {
+                kept_masters::reconnect(request, inventory)?
+            }
+            Phase::KubeadmConfig => return Ok(kubeadm_config::plan(request, inventory)),
+            Phase::TakeOver => self.take_over(inventory)?,
+            Phase::Packages
+            | Phase::Preflight
+            | Phase::Prepare
+            | Phase::EtcdCertificates
+            | Phase::Etcd(_)
+            | Phase::Data
+            | Phase::KeptMasters => Vec::new(),
+        };
+        Ok(of_steps(steps))
+    }
+
+    fn files(&self, inventory: &Inventory) -> Result<Vec<Step>, Refusal> {
+        let request = &self.request;
+        // A job that a reset has left would save the restored data, and a repeated run would then find
+        // another newest backup.
+        let mut steps = facts_of(inventory)?.job_pauses.clone();
+        if let Some(first) = request.bare_master() {
+            steps.extend(files::of_first_master(first, &request.backup, inventory)?);
+        }
+        steps.extend(files::of_etcd_ca(request, inventory)?);
+        if !request.lost.keeps_data {
+            steps.extend(member_files::plan(
+                &request.spec,
+                &request.backup,
+                inventory,
+            )?);
+        }
+        steps.extend(self.write_marker(&self.marker, inventory)?);
+        Ok(steps)
+    }
+
+    fn first_master(&self, facts: &Rebuilding) -> Result<Option<Step>, Refusal> {
+        let Some(first) = self.request.bare_master() else {
+            return Ok(None);
+        };
+        let given = facts.first_master.as_ref();
+        let given = given.ok_or_else(|| not_collected("kubeadm's configuration"))?;
+        let init = KubeadmInit {
+            part: InitPart::Restored,
+            ignored_checks: Vec::new(),
+            certificates_dir: given.certificates_dir.clone(),
+            files: given.files.clone(),
+        };
+        Ok(Some(
+            Step::new(&first.name, Action::KubeadmInit(init)).independent(),
+        ))
+    }
+
+    fn take_over(&self, inventory: &Inventory) -> Result<Vec<Step>, Refusal> {
+        let facts = facts_of(inventory)?;
+        let mut steps = Vec::new();
+        if let Some((nodes, old)) = facts.nodes.as_ref().zip(self.request.old_master.as_ref()) {
+            steps = nodes::replace_masters(nodes, old, self.marker.first_revision);
+        }
+        steps.extend(data::marks(&self.request.spec, &self.marker, inventory)?);
+        steps.extend(facts.job_resumptions.clone());
+        let serving = RebuildMarker {
+            has_served: true,
+            ..self.marker.clone()
+        };
+        steps.extend(self.write_marker(&serving, inventory)?);
+        Ok(steps)
+    }
+
+    /// Records on a host how far the rebuild has come.
+    fn write_marker(
+        &self,
+        marker: &RebuildMarker,
+        inventory: &Inventory,
+    ) -> Result<Option<Step>, Refusal> {
+        let Some((holder, path)) = marker_location(&self.request.spec) else {
+            return Ok(None);
+        };
+        Disk::of(inventory, &holder.name)?.write_record(
+            "the state of the rebuild",
+            path,
+            marker.text(),
+        )
+    }
+
+    /// Adds whose data this is, and what else happens, to the plan of all phases.
+    ///
+    /// # Errors
+    /// The snapshot was not read.
+    pub fn describe(&self, plan: &mut Plan, inventory: &Inventory) -> Result<(), Refusal> {
+        let facts = facts_of(inventory)?;
+        plan.replacement = self.replacement(facts);
+        plan.differences.splice(0..0, self.differences(facts));
+        Ok(())
+    }
+
+    /// Returns `None` if the hosts keep the data that they have.
+    fn replacement(&self, facts: &Rebuilding) -> Option<DataReplacement> {
+        self.marker.cluster_id?;
+        let (details, summary) = (&self.request.details, &facts.snapshot.summary);
+        let name = details
+            .record
+            .as_ref()
+            .and_then(|it| it.cluster.name.as_ref());
+        let cluster = name.map_or("the cluster".to_owned(), |name| format!("cluster {name}"));
+        let members = some_of(summary.members.iter().map(String::as_str));
+        let moment = details.describe_moment(summary.revision);
+        (self.marker.snapshot_sha256 == facts.snapshot.sha256).then(|| DataReplacement {
+            source: format!("that of {cluster} on {members}, at {moment}."),
+            loss: Some("all that was written after that moment".to_owned()),
+        })
+    }
+
+    fn differences(&self, facts: &Rebuilding) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.marker.cluster_id.is_none() {
+            lines.push("etcd has its data, which is left alone.".to_owned());
+        } else if self.marker.snapshot_sha256 != facts.snapshot.sha256 {
+            lines.push("The data that the interrupted run has restored is kept.".to_owned());
+        }
+        lines.extend(kubeadm_config::announcement(&self.request));
+        if self.request.old_master.is_some() {
+            lines.push(
+                "The Nodes of the lost masters are deleted, and the Leases of their controller \
+                 manager and scheduler are ended."
+                    .to_owned(),
+            );
+            lines.push(
+                "Once the first master serves, the rest is planned as by etcdha apply, and the \
+                 workers are pointed at the new masters."
+                    .to_owned(),
+            );
+        }
+        lines
+    }
+}
