@@ -48,6 +48,9 @@ pub struct MemberRemains {
     /// The data directories on the host's disks. They are searched for only if the member has lost its
     /// data, or the files that said where it is.
     pub found: Vec<FoundData>,
+    /// The directories `member` that somebody has renamed, or moved beside its data directory, as in
+    /// `member.bak` and `etcd.old/member`. Here `directory` is the path of that directory itself.
+    pub renamed: Vec<FoundData>,
 }
 
 /// The state of the manifest, or of the files of the service, that start a member.

@@ -47,6 +47,37 @@ fn data_on_its_disk_is_kept_also_if_it_was_moved_and_the_cluster_file_is_lost() 
 }
 
 #[test]
+fn data_that_was_renamed_before_an_empty_start_is_named_and_comes_back() {
+    let (masters, _) = &stock(&["m1", "w1"]);
+    let (m1, kubectl) = (masters.host("m1"), masters.kubectl("m1"));
+    kubectl.run(&words("create configmap later")).unwrap();
+    let stop = "systemctl stop kubelet; pkill -KILL -x etcd; cd /var/lib/etcd";
+    shell(
+        m1,
+        &format!("{stop}; mv member member.bak; systemctl start kubelet"),
+    );
+    wait::until("an empty etcd", READY, || {
+        m1.check(&["curl", "-sf", "http://127.0.0.1:2381/health"])
+    })
+    .unwrap();
+
+    let advice =
+        "put /var/lib/etcd/member.bak in the place of /var/lib/etcd/member, then: reboot m1";
+    assert_has(&etcdha(masters, 3, RESTORE), advice);
+    shell(
+        m1,
+        &format!("{stop}; rm -r member; mv member.bak member; sync"),
+    );
+    m1.power_off().unwrap();
+    m1.power_on().unwrap();
+    wait::until("the later write", READY, || {
+        kubectl.get_json(&["configmap", "later"])
+    })
+    .unwrap();
+    masters.assert_works();
+}
+
+#[test]
 fn a_later_snapshot_without_files_is_rebuilt_on_a_host_with_another_resolver() {
     let (masters, before) = &stock(&["m1", "w1"]);
     let (m1, kubectl) = (masters.host("m1"), masters.kubectl("m1"));

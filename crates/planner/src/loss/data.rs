@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use etcdha_formats::snapshot::StoredCluster;
-use etcdha_inventory::remains::FoundData;
+use etcdha_inventory::remains::{FoundData, MemberRemains};
 use etcdha_manifest::etcd_declared::quota_in_effect;
 use etcdha_model::bytes;
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, RefusalId};
@@ -122,6 +122,29 @@ pub(super) fn latest_own<'a>(
     own.max_by_key(|data| data.modified)
 }
 
+/// Returns renamed data of this member that may have writes which its data directory lacks. People
+/// rename the data of a member that does not start, and a single member then starts again empty, with
+/// the same IDs. A copy that was made as a precaution is never ahead of the original.
+pub(super) fn latest_renamed<'a>(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    left: &'a MemberRemains,
+) -> Option<&'a FoundData> {
+    let urls = urls_of(spec, member);
+    let may_be_ahead = |data: &&FoundData| match (&data.stored, &left.stored) {
+        _ if !left.has_writes() => {
+            is_own(data, &urls) || (data.stored.is_none() && data.owner.is_some())
+        }
+        _ if data.owner.is_none() || data.owner != left.owner => false,
+        (Some(renamed), Some(present)) => renamed.index > present.index,
+        (None, _) | (_, None) => true,
+    };
+    left.renamed
+        .iter()
+        .filter(may_be_ahead)
+        .max_by_key(|data| data.modified)
+}
+
 fn urls_of(spec: &ClusterSpec, member: &MemberSpec) -> [String; 2] {
     [
         spec.peer_url(member).to_string(),
@@ -182,6 +205,32 @@ mod tests {
             }),
             owner: Some((MemberId(1), ClusterId(cluster))),
         }
+    }
+
+    #[test]
+    fn renamed_data_counts_if_the_member_has_started_again_behind_it() {
+        let spec = etcdha_examples::spec_of(3);
+        let counts = |renamed: FoundData| {
+            let present = data(7, Some(100), 50);
+            let left = MemberRemains {
+                data: etcdha_inventory::remains::MemberData::Intact,
+                owner: present.owner,
+                stored: present.stored,
+                renamed: vec![renamed],
+                ..MemberRemains::default()
+            };
+            latest_renamed(&spec, &spec.members[0], &left).is_some()
+        };
+        assert!(
+            counts(data(7, Some(9000), 40)),
+            "it is from before an empty start"
+        );
+        assert!(counts(data(7, None, 40)), "its log may have writes");
+        assert!(!counts(data(7, Some(90), 60)), "it is a copy");
+        assert!(
+            !counts(data(6, Some(9000), 40)),
+            "it is from before a restore"
+        );
     }
 
     #[test]

@@ -29,11 +29,15 @@ pub enum Repair {
     Replace(Vec<NodeName>),
     /// A majority has its data and its files. These members of it do not run.
     Start(Vec<NodeName>),
-    /// A member has no data where it is expected, but in another directory.
+    /// A member has no data where it is expected, or has started again empty, and its data is in
+    /// another directory.
     UseMovedData {
         node: NodeName,
         expected: PathBuf,
         found: Box<FoundData>,
+        /// The directory in it that etcd knows as `member`.
+        member_dir: PathBuf,
+        has_started_empty: bool,
     },
     /// This member runs a cluster of its own, and the data of the former one is on other hosts.
     SetEmptyStartAside(NodeName),
@@ -73,6 +77,13 @@ pub fn least_loss(inventory: &Inventory) -> Result<Repair, Refusal> {
         .filter(|_| serves_alone || !hosts.has_quorum())
     {
         return Ok(Repair::SetEmptyStartAside(alone.name()));
+    }
+    if let Some(moved) = hosts
+        .members()
+        .filter(|it| it.left.has_writes())
+        .find_map(|it| renamed_data(&hosts, it))
+    {
+        return Ok(moved);
     }
     if hosts.has_quorum() {
         let lost = members_to_replace(&hosts);
@@ -169,15 +180,28 @@ fn without_quorum(hosts: &Hosts<'_>) -> Repair {
 
 /// Returns [`Repair::UseMovedData`] for the first member that has its data only in another directory.
 pub(crate) fn moved_data(hosts: &Hosts<'_>) -> Option<Repair> {
-    let mut without_data = hosts.members().filter(|member| !member.left.has_writes());
-    without_data.find_map(|member| {
-        let found = data::latest_own(hosts.spec, member.spec, &member.left.found)?;
-        Some(Repair::UseMovedData {
-            node: member.name(),
-            expected: member.left.directory.clone(),
-            found: Box::new(found.clone()),
-        })
+    hosts.members().find_map(|member| {
+        let elsewhere = data::latest_own(hosts.spec, member.spec, &member.left.found);
+        match elsewhere.filter(|_| !member.left.has_writes()) {
+            Some(found) => Some(use_data(member, found, found.directory.join("member"))),
+            None => renamed_data(hosts, member),
+        }
     })
+}
+
+fn renamed_data(hosts: &Hosts<'_>, member: Member<'_>) -> Option<Repair> {
+    let found = data::latest_renamed(hosts.spec, member.spec, member.left)?;
+    Some(use_data(member, found, found.directory.clone()))
+}
+
+fn use_data(member: Member<'_>, found: &FoundData, member_dir: PathBuf) -> Repair {
+    Repair::UseMovedData {
+        node: member.name(),
+        expected: member.left.directory.clone(),
+        found: Box::new(found.clone()),
+        member_dir,
+        has_started_empty: member.left.has_writes(),
+    }
 }
 
 impl Repair {
@@ -202,11 +226,19 @@ impl Repair {
             Self::UseMovedData {
                 node,
                 expected,
-                found,
+                member_dir,
+                has_started_empty,
+                ..
             } => {
-                let (expected, found) = (expected.display(), found.directory.display());
+                // An apiserver would keep what it has read from the empty cluster.
+                let next = if *has_started_empty {
+                    format!("reboot {node}; if etcd does not start: {restore}")
+                } else {
+                    restore
+                };
+                let (expected, found) = (expected.display(), member_dir.display());
                 Fix::action(format!(
-                    "on {node}, stop etcd and put {found}/member in the place of {expected}/member, then: {restore}"
+                    "on {node}, stop etcd and put {found} in the place of {expected}/member, then: {next}"
                 ))
             }
             Self::SetEmptyStartAside(name) => {

@@ -1,7 +1,9 @@
 //! Reads what is left on the host of a member or a master.
 
+use crate::hosts::files::if_readable;
 use etcdha_inventory::backup_files::{ETCD_MANIFEST, KUBELET_CONFIG};
 use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir};
+use etcdha_planner::loss::data::SIBLING_INFIX;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::datadir::DATABASE;
@@ -107,6 +109,14 @@ fn read_member(
     }
     let log = log.unwrap_or_else(|| remains.directory.join("member/wal"));
     read_data(&node, &log, &mut remains)?;
+    // Only a member without peers starts again on an emptied disk.
+    let is_alone = remains
+        .stored
+        .as_ref()
+        .is_some_and(|it| it.members.len() == 1);
+    if is_alone || !remains.has_writes() {
+        remains.renamed = renamed_data(&node, &remains.directory)?;
+    }
     let knows_directory = matches!(
         remains.start_files,
         StartFiles::Present | StartFiles::SetAside
@@ -182,6 +192,46 @@ pub(crate) fn search(node: &Node, named: &Path) -> Result<Vec<FoundData>, FileEr
             owner: node.log_identity(&directory.join("member/wal"))?,
             directory,
         });
+    }
+    Ok(found)
+}
+
+/// Looks in and beside a data directory for data under a name that begins like the proper one.
+fn renamed_data(node: &Node, directory: &Path) -> Result<Vec<FoundData>, FileError> {
+    let like = |proper: &Path| {
+        let (Some(parent), Some(name)) = (proper.parent(), proper.file_name()) else {
+            return Ok(Vec::new());
+        };
+        let name = name.to_string_lossy();
+        let mut names = if_readable(files::list(node.path(parent)))?.unwrap_or_default();
+        names.retain(|other| {
+            other.starts_with(&*name) && *other != name && !other.contains(SIBLING_INFIX)
+        });
+        Ok::<_, FileError>(Vec::from_iter(names.iter().map(|other| parent.join(other))))
+    };
+    let mut candidates = like(&directory.join("member"))?;
+    candidates.extend(
+        like(directory)?
+            .iter()
+            .map(|sibling| sibling.join("member")),
+    );
+    let read = |candidate: PathBuf| {
+        let log = candidate.join("wal");
+        if !stat::is_dir(node.path(&log))? {
+            return Ok(None);
+        }
+        let status = stat::require(node.path(&log))?;
+        Ok(Some(FoundData {
+            file: (status.device, status.inode),
+            modified: status.modified.and_then(|time| time.try_into().ok()),
+            stored: node.stored_cluster(&candidate.join("snap/db"))?,
+            owner: node.log_identity(&log)?,
+            directory: candidate,
+        }))
+    };
+    let mut found = Vec::new();
+    for candidate in candidates {
+        found.extend(if_readable(read(candidate))?.flatten());
     }
     Ok(found)
 }

@@ -170,8 +170,8 @@ fn describe(repair: &Repair) -> Option<String> {
         Repair::Start(_) => {
             "no quorum has answered, but a majority of the members have their data, which may be newer than the backup".to_owned()
         }
-        Repair::UseMovedData { node, expected, found } => format!(
-            "{node} has no data in {}, but in {found}, and that may be newer than the backup",
+        Repair::UseMovedData { node, expected, found, .. } => format!(
+            "{node} has data outside {}, in {found}, and that may be newer than the backup",
             expected.display()
         ),
         Repair::SetEmptyStartAside(name) => format!(

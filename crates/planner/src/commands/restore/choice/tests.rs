@@ -170,6 +170,7 @@ impl World {
             runs: host.data == Data::Running,
             is_controlled: true,
             found: Vec::from_iter(moved),
+            renamed: Vec::new(),
         }
     }
 
