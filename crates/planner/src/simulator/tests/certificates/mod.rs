@@ -7,15 +7,16 @@ pub(crate) mod clusters;
 
 use std::collections::BTreeMap;
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::certificate_files::{CertificateFiles, ETCD};
+use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_plan::{Action, Plan, Step};
 
 use self::clusters::{Pki, prepare_rotation};
 use super::{continuing, plan, rules};
-use crate::request::{CertificateRequest, RotateOptions};
+use crate::commands::issue::tests::issuance;
+use crate::request::{CertificateRequest, Existing, IssueRequest, RotateOptions};
 use crate::simulator::Simulator;
 use crate::{Options, Request};
 
@@ -95,6 +96,34 @@ impl Cluster {
 
     fn is_rotating(&self) -> bool {
         self.simulator.inventory.rotation.known().is_some()
+    }
+
+    /// `certs renew` signs with the CA that is on the disk now, and adds no cross certificate.
+    fn check_renewal_of_leaves(&self) {
+        let mut inventory = self.simulator.inventory.clone();
+        inventory.issuance = Fact::Known(issuance());
+        let renewal = Request::Certificates(CertificateRequest::Issue {
+            names: Vec::new(),
+            request: IssueRequest {
+                existing: Existing::Renew,
+                new_keys: false,
+            },
+        });
+        if plan(&renewal, &Options::default(), &inventory).is_ok_and(|plan| !plan.is_empty()) {
+            let signer = inventory
+                .certificate_use
+                .known()
+                .unwrap()
+                .authorities
+                .last()
+                .unwrap();
+            for ((node, _), trusted) in &self.loaded {
+                assert!(
+                    trusted.iter().any(|ca| signer.is_subject_of(ca)),
+                    "{node} rejects the renewed leaves"
+                );
+            }
+        }
     }
 
     /// Runs the command to its end. Without the old key, a rotation takes two runs.
@@ -223,6 +252,7 @@ fn a_renewal_in_the_middle_of_a_rotation_cuts_no_member_off() {
     let mut running = Cluster::new(start);
     for step in &running.plan(&rotation, &options).steps {
         running.apply(step);
+        running.check_renewal_of_leaves();
         for renewal in [
             CertificateRequest::RENEW_ALL,
             CertificateRequest::RenewCa { validity: None },
