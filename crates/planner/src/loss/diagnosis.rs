@@ -230,16 +230,19 @@ impl Repair {
                 has_started_empty,
                 ..
             } => {
-                // An apiserver would keep what it has read from the empty cluster.
-                let next = if *has_started_empty {
-                    format!("reboot {node}; if etcd does not start: {restore}")
-                } else {
-                    restore
-                };
                 let (expected, found) = (expected.display(), member_dir.display());
-                Fix::action(format!(
-                    "on {node}, stop etcd and put {found} in the place of {expected}/member, then: {next}"
-                ))
+                let swap = format!("put {found} in the place of {expected}/member");
+                if *has_started_empty {
+                    // A restore by hand looks the same, so the present data must survive this advice.
+                    // Without the reboot, an apiserver would keep what it has read from that data.
+                    Fix::action(format!(
+                        "on {node}, stop etcd, copy {expected}/member to another disk, and {swap}, \
+                         then: reboot {node}; if etcd does not start: {restore}"
+                    ))
+                    .when("unless you have replaced that data on purpose")
+                } else {
+                    Fix::action(format!("on {node}, stop etcd and {swap}, then: {restore}"))
+                }
             }
             Self::SetEmptyStartAside(name) => {
                 let command = format!("etcdha recover rescued.db --started-empty {name}");
