@@ -22,6 +22,7 @@ mod demo;
 mod etcd_only;
 mod etcd_releases;
 mod expiry;
+mod faults;
 mod frontend;
 mod frontend_proxies;
 mod frontend_watch;

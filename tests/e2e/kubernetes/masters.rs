@@ -161,6 +161,20 @@ impl Masters {
         self.check().works_across_a_reboot(&written).unwrap();
     }
 
+    /// Returns the result of the check, which waits this long for each part.
+    pub(crate) fn works_within(&self, deadline: Duration) -> anyhow::Result<()> {
+        self.check()
+            .with_deadline(deadline)
+            .works(&self.written.lock().unwrap())
+    }
+
+    /// The same, before and after all its hosts lose their power.
+    pub(crate) fn works_across_a_reboot_within(&self, deadline: Duration) -> anyhow::Result<()> {
+        self.check()
+            .with_deadline(deadline)
+            .works_across_a_reboot(&self.written.lock().unwrap())
+    }
+
     /// Returns what the check finds in a cluster that must not work.
     pub(crate) fn what_fails(&self) -> String {
         let check = self.check().with_deadline(Duration::from_secs(20));

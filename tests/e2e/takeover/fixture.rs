@@ -188,7 +188,7 @@ pub(crate) fn edit(hosts: &Masters, file: &str, old: &str, new: &str) {
 }
 
 /// Gives a host another address in place of its own, and tells the operator's ssh.
-pub(super) fn renumber(hosts: &Masters, name: &str) -> Ipv4Addr {
+pub(crate) fn renumber(hosts: &Masters, name: &str) -> Ipv4Addr {
     let host = hosts.host(name);
     let (old, new) = (host.address(), host.add_address().unwrap());
     shell(

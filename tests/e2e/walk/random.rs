@@ -20,7 +20,7 @@ impl Random {
     }
 
     /// A number in `0..limit`, or 0 if that is empty.
-    pub(super) fn below(&mut self, limit: usize) -> usize {
+    pub(crate) fn below(&mut self, limit: usize) -> usize {
         (self.next() % limit.max(1) as u64) as usize
     }
 
@@ -29,12 +29,12 @@ impl Random {
         self.below(100) < percent
     }
 
-    pub(super) fn pick<T: Clone>(&mut self, items: &[T]) -> Option<T> {
+    pub(crate) fn pick<T: Clone>(&mut self, items: &[T]) -> Option<T> {
         items.get(self.below(items.len())).cloned()
     }
 
     /// Up to `count` different items.
-    pub(super) fn sample<T: Clone>(&mut self, items: &[T], count: usize) -> Vec<T> {
+    pub(crate) fn sample<T: Clone>(&mut self, items: &[T], count: usize) -> Vec<T> {
         let mut left = items.to_vec();
         (0..count.min(items.len()))
             .map(|_| left.remove(self.below(left.len())))

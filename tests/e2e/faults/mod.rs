@@ -1,0 +1,178 @@
+//! Breaks everything in turn, and checks what `doctor`, `discover` and `doctor --fix` make of it.
+//!
+//! The cases come from the running cluster: its units, manifests, processes and ports. etcdha's own
+//! list of what it checks plays no part, so these tests can find a fault that nobody has thought of.
+//!
+//! `ETCDHA_FAULTS=TEXT,TEXT` runs the cases that have one of these texts in their names, instead of
+//! a test's own choice. Each case prints one line, and the last line is the score.
+
+mod case;
+mod cluster;
+mod files;
+mod hosts;
+mod network;
+mod procedures;
+mod programs;
+mod trial;
+
+use self::case::Case;
+use self::cluster::{Cluster, Shape};
+use self::trial::Score;
+use crate::walk::random::Random;
+
+/// Returns every case for the named hosts.
+fn cases_of(cluster: &Cluster, names: &[&str]) -> Vec<Case> {
+    let mut cases = Vec::new();
+    for name in names {
+        cases.extend(files::cases(cluster, name));
+        cases.extend(files::expiries(cluster, name));
+        cases.extend(programs::cases(cluster, name));
+        cases.extend(network::cases(cluster, name));
+        cases.extend(hosts::cases(cluster, name));
+        cases.extend(procedures::cases(cluster, name));
+    }
+    cases
+}
+
+/// Returns the texts of `ETCDHA_FAULTS`, if it is set.
+fn asked_for() -> Option<Vec<String>> {
+    let texts = std::env::var("ETCDHA_FAULTS").ok()?;
+    Some(texts.split(',').map(str::to_owned).collect())
+}
+
+fn diagnose_all_files(shape: Shape, names: &[&str]) {
+    let cluster = Cluster::start(shape);
+    let texts = asked_for().unwrap_or_else(|| vec![String::new()]);
+    let mut score = Score::default();
+    let mut cases = Vec::from_iter(names.iter().flat_map(|name| files::cases(&cluster, name)));
+    cases.retain(|case| texts.iter().any(|text| case.name().contains(text)));
+    for (index, case) in cases.iter().enumerate() {
+        score.add(case, trial::diagnose(&cluster, case, cases.get(index + 1)));
+    }
+    score.assert_full();
+}
+
+/// Repairs one case after the other on the same cluster, so each starts from what the last has left.
+fn repair(shape: Shape, chosen: &[&str]) {
+    let mut cluster = Cluster::start(shape);
+    let own_choice = || chosen.iter().map(|text| (*text).to_owned()).collect();
+    let all = cases_of(&cluster, shape.nodes());
+    let mut score = Score::default();
+    for text in asked_for().unwrap_or_else(own_choice) {
+        let names = Vec::from_iter(all.iter().map(Case::name).filter(|it| it.contains(&text)));
+        assert!(!names.is_empty(), "no case is called {text}");
+        for name in names {
+            // Addresses and the names of etcd's log files change along the way.
+            let host = name.split(':').next().unwrap();
+            let current = cases_of(&cluster, &[host]);
+            let Some(case) = current.iter().find(|case| case.name() == name) else {
+                continue;
+            };
+            let result = trial::repair(&cluster, &[case]);
+            score.add(case, result);
+            if !cluster.is_whole() {
+                drop(cluster);
+                cluster = Cluster::start(shape);
+            }
+        }
+    }
+    cluster.hosts.assert_works_across_a_reboot();
+    score.assert_full();
+}
+
+#[test]
+fn each_damaged_file_of_a_single_master_and_its_worker_is_named() {
+    diagnose_all_files(Shape::OneMaster, &["m1", "w1"]);
+}
+
+#[test]
+fn each_damaged_file_of_one_of_three_masters_is_named() {
+    diagnose_all_files(Shape::ThreeMasters, &["m1"]);
+}
+
+#[test]
+fn each_damaged_file_of_a_plain_etcd_is_named() {
+    diagnose_all_files(Shape::PlainEtcd, &["e1"]);
+}
+
+#[test]
+fn faults_of_a_single_master_and_its_worker_are_repaired() {
+    let chosen = [
+        "m1: /etc/kubernetes/pki/apiserver.crt is cut short",
+        "m1: /etc/kubernetes/pki/sa.key is deleted",
+        "m1: /etc/kubernetes/manifests/kube-scheduler.yaml is filled with zeros",
+        "m1: /etc/kubernetes/scheduler.conf has expired, and was renewed",
+        "m1: /etc/kubernetes/pki/apiserver.crt has expired.",
+        "m1: containerd is stopped",
+        "m1: kube-apiserver is frozen",
+        "m1: kubelet has an unknown flag",
+        "m1: haproxy is stopped",
+        "m1: etcdha-snapshot.timer is stopped",
+        "m1: the endpoint's address is taken away",
+        "w1: the endpoint's name is taken away",
+        "w1: /var/lib/kubelet/pki is deleted",
+        "w1: /etc/kubernetes/pki/ca.crt is another cluster's",
+        "w1: /var/lib/kubelet/config.yaml is cut short",
+        "w1: the host has another name",
+    ];
+    repair(Shape::OneMaster, &chosen);
+}
+
+#[test]
+fn faults_of_three_masters_are_repaired() {
+    let chosen = [
+        "m1: /etc/kubernetes/pki/etcd/ca.crt is another cluster's",
+        "m2: /etc/kubernetes/pki is deleted",
+        "m3: /etc/kubernetes/manifests/etcd.yaml is cut short",
+        "m2: /var/lib/etcd/member/snap/db is filled with zeros",
+        "m3: etcd is frozen",
+        "m2: kube-controller-manager has an unknown flag",
+        "w1: etcdha-frontend is stopped",
+        "w1: kube-proxy is frozen",
+        "m3: packets to port 2380 are dropped",
+        "w1: the host is powered off",
+        "m3: the host is wiped",
+        "m3: kubeadm reset has stopped after remove-etcd-member",
+        "m3: kubeadm join has stopped after kubelet-start",
+    ];
+    repair(Shape::ThreeMasters, &chosen);
+}
+
+#[test]
+fn faults_of_a_plain_etcd_are_repaired() {
+    let chosen = [
+        "e2: /etc/etcd/tls/e2.key is unreadable",
+        "e3: /etc/etcd/etcd.yml is filled with zeros",
+        "e2: /etc/etcd/tls/e2.crt is another cluster's",
+        "e2: /etc/etcd/tls/e2.crt has expired.",
+        "e3: /var/lib/etcd/e3.etcd/member/wal is deleted",
+        "e1: etcd is stopped",
+        "e2: the disk is full",
+        "e3: the host has an earlier copy of its data",
+        "e1: etcdctl member add has stopped after its first step",
+        "e2: an etcdutl restore has stopped after the old data was moved",
+        "e2: the host has another address",
+    ];
+    repair(Shape::PlainEtcd, &chosen);
+}
+
+/// Takes one case, or two on different hosts, for each seed.
+#[test]
+fn random_faults_are_repaired() {
+    let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |text| text.parse().unwrap());
+    let mut random = Random::for_move(seed, 0);
+    let shape = random.pick(&Shape::ALL).unwrap();
+    let cluster = Cluster::start(shape);
+    let count = if random.chance(50) { 2 } else { 1 };
+    let mut cases = Vec::new();
+    for name in random.sample(shape.nodes(), count) {
+        let mut all = cases_of(&cluster, &[name]);
+        // Two lost members may be a loss of writes, which no repair may accept.
+        all.retain(|case| cases.is_empty() || !case.loses_data);
+        cases.push(all.swap_remove(random.below(all.len())));
+    }
+    let mut score = Score::default();
+    let result = trial::repair(&cluster, &Vec::from_iter(&cases));
+    score.add(&cases[0], result);
+    score.assert_full();
+}

@@ -1,0 +1,271 @@
+//! The four steps that each case goes through, and the score.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use etcdha_testbed::wait;
+
+use super::case::Case;
+use super::cluster::{Cluster, DOCTOR, Shape};
+use crate::takeover::fixture::shell;
+
+/// Kubernetes takes up to a minute to notice a dead node or a lost leader.
+const NOTICE_TIME: Duration = Duration::from_secs(75);
+
+/// How a case has ended well.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Verdict {
+    /// The cluster works with it, also after a reboot.
+    Harmless,
+    Named,
+    Repaired,
+    LeftToAPerson,
+}
+
+#[derive(Default)]
+pub(super) struct Score {
+    passed: usize,
+    failures: Vec<String>,
+}
+
+#[expect(
+    clippy::print_stdout,
+    reason = "the score is what these tests are run for"
+)]
+impl Score {
+    pub(super) fn add(&mut self, case: &Case, result: Result<Verdict>) {
+        let name = case.name();
+        match result {
+            Ok(verdict) => {
+                self.passed += 1;
+                println!("case: {name} {verdict:?}");
+            }
+            Err(error) => {
+                println!("case: {name} FAILED: {error:#}");
+                self.failures.push(name);
+            }
+        }
+    }
+
+    pub(super) fn assert_full(&self) {
+        println!(
+            "score: {} of {}",
+            self.passed,
+            self.passed + self.failures.len()
+        );
+        assert!(self.failures.is_empty(), "{:#?}", self.failures);
+        assert!(self.passed > 0, "no case was run");
+    }
+}
+
+/// Checks that `doctor` exits with 5, and that its first finding names one of the cases.
+fn is_named_first(cluster: &Cluster, cases: &[&Case]) -> Result<()> {
+    let output = cluster.etcdha(&DOCTOR);
+    let report = output.stdout.split("\n\n").nth(1).unwrap_or_default();
+    let report = Vec::from_iter(report.split_whitespace()).join(" ");
+    let cause = report.split(" also: ").next().unwrap_or_default();
+    let cause = cause.split(" fix: ").next().unwrap_or_default();
+    let is_named = |case: &&Case| {
+        (cause.contains(&case.host) || !case.is_about_host)
+            && case.names.iter().any(|name| cause.contains(name))
+    };
+    ensure!(
+        output.status.code() == Some(5) && cases.iter().any(is_named),
+        "doctor has {}, and begins with: {cause}{}",
+        output.status,
+        output.stderr
+    );
+    Ok(())
+}
+
+/// Checks that `discover` writes a file with all members, in the form that the README has.
+fn is_discovered(cluster: &Cluster, case: &Case) -> Result<()> {
+    let members = Vec::from_iter(cluster.shape.members());
+    let is_up = |name: &&&str| cluster.host(name).is_up();
+    let mut readable = members.iter().filter(is_up);
+    // A host on which nothing is left can't tell anything about its cluster.
+    let is_fit = |name: &&&str| !case.loses_data || **name != case.host;
+    let first = readable
+        .clone()
+        .filter(is_fit)
+        .min_by_key(|name| **name != case.host);
+    let Some(first) = first.or(readable.next().filter(|_| case.break_gently.is_some())) else {
+        return Ok(());
+    };
+    let file = cluster.hosts.file("discovered.yaml");
+    if file.exists() {
+        fs::remove_file(&file)?;
+    }
+    let mut line = vec!["discover", first, "--config", "discovered.yaml"];
+    if cluster.shape == Shape::OneMaster {
+        line.extend(["--member", "m2=192.0.2.12", "--member", "m3=192.0.2.13"]);
+    }
+    let output = cluster.etcdha(&line);
+    let text = fs::read_to_string(file).with_context(|| format!("discover: {}", output.stderr))?;
+    // A master that was reset is no member any more.
+    for name in members
+        .iter()
+        .filter(|name| is_fit(name) || members.len() == 1)
+    {
+        ensure!(
+            text.contains(&format!("name: {name}\n")),
+            "discover leaves out {name}: {text}"
+        );
+    }
+    let is_without_masters = text.contains("topology: external");
+    ensure!(
+        is_without_masters == (cluster.shape == Shape::PlainEtcd),
+        "discover has the wrong topology: {text}"
+    );
+    Ok(())
+}
+
+/// Runs the independent check across a reboot, for a case that `doctor` has not named.
+fn is_harmless(cluster: &Cluster, case: &Case) -> Result<()> {
+    ensure!(case.may_be_harmless, "it is never harmless");
+    // A score for an earlier release would take hours with a reboot for each miss.
+    ensure!(
+        std::env::var_os("ETCDHA_FAULTS_NO_REBOOT").is_none(),
+        "no reboot was tried"
+    );
+    cluster.hosts.works_across_a_reboot_within(NOTICE_TIME)
+}
+
+fn keep_inventory(cluster: &Cluster, case: &Case) {
+    let Some(directory) = std::env::var_os("ETCDHA_FAULTS_INVENTORIES") else {
+        return;
+    };
+    cluster.etcdha(&["doctor", "--save", "inventory.json"]);
+    let name = case
+        .name()
+        .replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+    let target = std::path::Path::new(&directory).join(name.trim_matches('-'));
+    fs::copy(
+        cluster.hosts.file("inventory.json"),
+        target.with_extension("json"),
+    )
+    .unwrap();
+}
+
+/// Damages a file, asks `doctor` and `discover`, and puts the file back.
+#[expect(clippy::print_stdout, reason = "it shows where the time goes")]
+pub(super) fn diagnose(cluster: &Cluster, case: &Case, next: Option<&Case>) -> Result<Verdict> {
+    case.break_gently.as_ref().unwrap()(cluster);
+    let named = is_named_first(cluster, &[case]);
+    let discovered = is_discovered(cluster, case);
+    let is_rebooted = named.is_err() && std::env::var_os("ETCDHA_FAULTS_NO_REBOOT").is_none();
+    let verdict = named.map(|()| Verdict::Named).or_else(|miss| {
+        keep_inventory(cluster, case);
+        let harmless = is_harmless(cluster, case).with_context(|| format!("{miss:#}"));
+        harmless.map(|()| Verdict::Harmless)
+    });
+    // A member that has gone on with its damaged data would lose writes with the former file.
+    if !(is_rebooted && case.loses_data) {
+        case.undo.as_ref().unwrap()(cluster);
+    }
+    // Another way to damage the same file needs no sound cluster in between.
+    let is_last_of_file = next.is_none_or(|next| next.names != case.names);
+    if (case.disturbs && is_last_of_file) || is_rebooted {
+        let start = Instant::now();
+        restart_what_has_failed(cluster, &case.host);
+        cluster.wait_until_doctor_is_content().unwrap();
+        println!("sound again after {:.0?}", start.elapsed());
+    }
+    match (verdict, discovered) {
+        (Err(first), Err(second)) => bail!("{first:#}; {second:#}"),
+        (verdict, discovered) => discovered.and(verdict),
+    }
+}
+
+fn restart_what_has_failed(cluster: &Cluster, name: &str) {
+    let script = match cluster.shape {
+        Shape::PlainEtcd => "systemctl start --no-block etcd",
+        _ => "systemctl restart containerd kubelet",
+    };
+    shell(
+        cluster.host(name),
+        &format!("systemctl daemon-reload; systemctl reset-failed; {script}"),
+    );
+}
+
+fn receipts(cluster: &Cluster) -> String {
+    cluster.etcdha(&["history", "-o", "json"]).stdout
+}
+
+/// Breaks the cluster for good, and has `doctor --fix` repair it.
+#[expect(clippy::print_stdout, reason = "a failure needs the reports before it")]
+pub(super) fn repair(cluster: &Cluster, cases: &[&Case]) -> Result<Verdict> {
+    let start = Instant::now();
+    cluster.hosts.record_writes();
+    cluster.set_repaired(false);
+    for case in cases {
+        println!("breaking: {}", case.name());
+        (case.break_it)(cluster);
+    }
+    if let Err(miss) = wait::until("the cause", NOTICE_TIME, || is_named_first(cluster, cases)) {
+        keep_inventory(cluster, cases[0]);
+        for case in cases {
+            is_harmless(cluster, case).with_context(|| format!("{miss:#}"))?;
+        }
+        cluster.set_repaired(true);
+        return Ok(Verdict::Harmless);
+    }
+    let discovered = match cases {
+        [case] => is_discovered(cluster, case),
+        _ => Ok(()),
+    };
+    let verdict = fix(cluster, cases, start)?;
+    let is_left_broken = |case: &&Case| case.needs_person && case.undo.is_none();
+    cluster.set_repaired(!cases.iter().any(is_left_broken));
+    discovered.map(|()| verdict)
+}
+
+#[expect(clippy::print_stdout, reason = "a failure needs the reports before it")]
+fn fix(cluster: &Cluster, cases: &[&Case], start: Instant) -> Result<Verdict> {
+    let before = receipts(cluster);
+    let mut line = [&DOCTOR[..], &["--fix", "--yes"]].concat();
+    if cluster.shape == Shape::OneMaster {
+        line.extend(["--backup", "backups/", "--identity", "backup.key"]);
+    }
+    let output = cluster.etcdha(&line);
+    println!(
+        "after {:.0?}:\n{}{}",
+        start.elapsed(),
+        output.stderr,
+        output.stdout
+    );
+
+    let for_a_person = Vec::from_iter(cases.iter().filter(|case| case.needs_person));
+    if for_a_person.is_empty() {
+        ensure!(
+            output.status.success(),
+            "doctor --fix has {}",
+            output.status
+        );
+        cluster.hosts.works_within(NOTICE_TIME)?;
+        return Ok(Verdict::Repaired);
+    }
+    ensure!(
+        output.status.code() == Some(5),
+        "doctor --fix has {}",
+        output.status
+    );
+    ensure!(
+        output.stdout.contains("\nfix: "),
+        "it does not say what to do"
+    );
+    if for_a_person.len() == cases.len() {
+        ensure!(receipts(cluster) == before, "it has changed something");
+    }
+    if for_a_person.iter().all(|case| case.undo.is_some()) {
+        for undo in for_a_person.iter().filter_map(|case| case.undo.as_ref()) {
+            undo(cluster);
+        }
+        wait::until("the rest to be repaired", NOTICE_TIME, || {
+            cluster.hosts.run_quietly(&line)
+        })?;
+        cluster.hosts.works_within(NOTICE_TIME)?;
+    }
+    Ok(Verdict::LeftToAPerson)
+}
