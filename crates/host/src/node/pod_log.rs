@@ -46,6 +46,17 @@ pub fn start_time(log: &str) -> Option<SystemTime> {
     Some(time.parse::<Timestamp>().ok()?.into())
 }
 
+/// Returns the command line that etcd logs when it starts, from 3.5 on.
+pub fn arguments(log: &str) -> Option<Vec<String>> {
+    #[derive(Deserialize)]
+    struct Running {
+        args: Vec<String>,
+    }
+    let texts = log.lines().filter_map(|line| line.splitn(4, ' ').nth(3));
+    let mut starts = texts.filter(|text| text.contains(r#""msg":"Running: ""#));
+    Some(serde_json::from_str::<Running>(starts.next()?).ok()?.args)
+}
+
 /// The first fatal message of one run of a container, or else its last error or warning.
 pub fn reason(log: &str) -> Option<Reason> {
     let texts = log.lines().filter_map(|line| line.splitn(4, ' ').nth(3));

@@ -21,8 +21,8 @@ pub(super) const MANIFESTS: &str = "/etc/kubernetes/manifests";
 const LOGS: &str = "/var/log/pods";
 const KUBELET_PODS: &str = "/var/lib/kubelet/pods";
 
-/// Enough for the time at the start of a log.
-const HEAD_BYTES: usize = 64;
+/// Enough for the time at the start of a log, and for the arguments that etcd logs there.
+const HEAD_BYTES: usize = 16 * 1024;
 
 /// The static pod of one manifest.
 pub(super) struct Pod<'a> {
@@ -142,8 +142,13 @@ impl<'a> Pod<'a> {
     }
 
     fn is_outdated(&self, process: &Process) -> bool {
+        self.differs_from(&process.argv)
+    }
+
+    /// Returns true if this command line is known not to be the manifest's.
+    fn differs_from(&self, argv: &[String]) -> bool {
         let wanted = self.arguments.as_deref();
-        wanted.is_some_and(|wanted| process.argv.get(1..) != Some(wanted))
+        wanted.is_some_and(|wanted| argv.get(1..) != Some(wanted))
     }
 
     /// When the manifest was written, by the host's clock.
@@ -202,18 +207,28 @@ impl<'a> Pod<'a> {
         self.logs_of(Vec::from_iter(last.map(|(_, instance)| instance)))
     }
 
+    /// The kubelet may start an old pod's container once more after the manifest was written. So a pod
+    /// that has logged other arguments than the manifest's is left out, however new its log is.
     fn logs_of(&self, instances: Vec<Instance>) -> Result<Vec<PathBuf>, FileError> {
         let (written, mut found) = (self.written()?, Vec::new());
         for instance in instances {
             let directory = instance.logs.join(&self.container);
+            let mut own = Vec::new();
+            let mut runs_other_arguments = false;
             let names = readable(files::list(self.node.path(&directory)))?;
             for name in names.iter().filter(|name| name.ends_with(".log")) {
                 let path = directory.join(name);
-                let head = files::read_part(self.node.path(&path), 0, HEAD_BYTES);
-                let began = pod_log::start_time(&String::from_utf8_lossy(&readable(head)?));
+                let head = readable(files::read_part(self.node.path(&path), 0, HEAD_BYTES))?;
+                let head = String::from_utf8_lossy(&head);
+                runs_other_arguments |=
+                    pod_log::arguments(&head).is_some_and(|it| self.differs_from(&it));
+                let began = pod_log::start_time(&head);
                 if began.is_some() && began >= written {
-                    found.push((began, path));
+                    own.push((began, path));
                 }
+            }
+            if !runs_other_arguments {
+                found.append(&mut own);
             }
         }
         found.sort();

@@ -73,16 +73,28 @@ pub fn plan(
     plan::plan(request, member, &facts)
 }
 
-/// Finds the listed member that has one of the host's addresses, old or new.
+/// Finds the listed member that has one of the host's addresses, old or new. After its disk has moved,
+/// only its id shows that: it is the one that answers there.
 pub fn listed<'v>(
     spec: &ClusterSpec,
     member: &MemberSpec,
     view: &'v ClusterView,
 ) -> Option<&'v MemberView> {
     let alone = loopback_peer(view).filter(|listed| listed.info.name == member.etcd_name());
+    let url = spec.client_url(member);
+    let answering = view.members.iter().find(|listed| {
+        let is_there =
+            listed.seen_at.as_ref() == Some(&url) || listed.info.client_urls.contains(&url);
+        is_there
+            && listed
+                .status
+                .as_ref()
+                .is_ok_and(|it| it.member_id == listed.info.id)
+    });
     MatchBy::AnyAddress
         .find(spec, member, &view.members)
         .or(alone)
+        .or(answering)
 }
 
 /// The member's client URLs at its former addresses.
