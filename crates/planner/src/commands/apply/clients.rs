@@ -145,11 +145,12 @@ pub fn redirect_kubelet(
     })
 }
 
-/// A master's kubelet may use its own apiserver, as kubeadm arranges since 1.33. A loopback address
-/// is the operator's own proxy.
+/// A master's kubelet may use its own apiserver, as kubeadm arranges since 1.33. One that has no Node
+/// has never got an answer from that, as beside a learner. A loopback address is the operator's own proxy.
 fn stays(spec: &ClusterSpec, node: &NodeFacts, path: &str, server: &Endpoint) -> bool {
     let is_own = endpoint_owner(spec, server).is_some_and(|owner| owner.name == node.member.name);
-    server.host.is_loopback() || (path == KUBELET_CONF && is_own && node.has_apiserver())
+    server.host.is_loopback()
+        || (path == KUBELET_CONF && is_own && node.has_apiserver() && node.listed.is_some())
 }
 
 /// These steps run one at a time. A kubelet that restarts reports its pods as not ready until it
