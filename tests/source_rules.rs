@@ -55,6 +55,32 @@ fn the_command_line_has_no_guards() {
     assert!(found.is_empty(), "{found:?}");
 }
 
+/// A finding advises by a `Request`, so that its command exists, and `doctor --fix` can run it.
+#[test]
+fn no_finding_spells_a_command() {
+    let planner = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/planner/src");
+    let tree = etcdha::cli::tree();
+    let commands = Vec::from_iter(tree.get_subcommands().map(|it| it.get_name()));
+    let folders = ["damage", "examine", "findings", "loss"];
+    let mut found = folders.map(|it| rust_files(&planner.join(it))).concat();
+    // The help texts of the metrics are no advice.
+    found.retain(|file| !file.ends_with("metrics.rs"));
+    found.retain(|file| {
+        let code = without_comments_and_tests(&fs::read_to_string(file).unwrap());
+        let words = Vec::from_iter(
+            code.split(|it: char| !it.is_alphanumeric() && !"_-".contains(it))
+                .filter(|it| !it.is_empty()),
+        );
+        // The page of finding ids mentions the command that shows them.
+        let is_page = file.ends_with("findings/id.rs");
+        !is_page
+            && words
+                .windows(2)
+                .any(|pair| pair[0] == "etcdha" && commands.contains(&pair[1]))
+    });
+    assert!(found.is_empty(), "{found:?}");
+}
+
 /// Returns the first name of each path that follows `prefix`. In a group, it returns that of each.
 fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
     let first_name = |path: &'a str| {

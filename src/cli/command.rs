@@ -121,6 +121,14 @@ pub(super) fn run_resumed(
     run_in(line.command, line.parsed.is_change, &session, output)
 }
 
+/// Runs a command as a repair, with the connections of the command that has chosen it.
+pub(super) fn run_as_repair(line: CommandLine, outer: &Session, output: &Output) -> Outcome {
+    let mut invocation = line.parsed.invocation;
+    invocation.is_repair = true;
+    let session = outer.nested(line.global, invocation, line.parsed.state);
+    run_in(line.command, line.parsed.is_change, &session, output)
+}
+
 fn run_in(
     command: Option<Command>,
     is_change: bool,
@@ -134,7 +142,7 @@ fn run_in(
     let is_change = is_change
         && !matches!(
             command,
-            Command::Abandon(_) | Command::Resume(_) | Command::Undo(_)
+            Command::Abandon(_) | Command::Doctor(_) | Command::Resume(_) | Command::Undo(_)
         );
     match dispatch(command, session, output) {
         // Its cause may be a cancelled call.
@@ -143,6 +151,7 @@ fn run_in(
             session.run.succeeded();
             Ok(ExitCode::Done)
         }
+        Err(error) => Err(doctor::with_diagnosis(error, session)),
         outcome => outcome,
     }
 }

@@ -34,6 +34,8 @@ struct Text {
     done: Vec<String>,
     fixes: Vec<String>,
     others: Vec<CliError>,
+    /// The host on which a step has failed, if nothing says why.
+    failed_host: Option<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -134,6 +136,24 @@ impl CliError {
     /// A signal ended the run. Exit 130.
     pub fn interrupted() -> Self {
         Self::new(Kind::Interrupted, "interrupted")
+    }
+
+    /// Names the host on which a step has failed, so that it can be examined.
+    #[must_use]
+    pub(super) fn on_host(mut self, name: &str) -> Self {
+        self.text.failed_host = Some(name.to_owned());
+        self
+    }
+
+    pub(super) fn failed_host(&self) -> Option<&str> {
+        self.text.failed_host.as_deref()
+    }
+
+    /// Adds advice that has to be followed before all other advice.
+    #[must_use]
+    pub(super) fn first_fix(mut self, advice: impl Into<String>) -> Self {
+        self.text.fixes.insert(0, advice.into());
+        self
     }
 
     /// Drops the advice, where the caller knows better.

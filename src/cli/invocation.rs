@@ -87,6 +87,7 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
             request,
             arguments: typed,
             resumed: None,
+            is_repair: false,
             timeout: timeout.copied().unwrap_or_default(),
         },
         state: StateArgs::of(matches).dir(),

@@ -20,6 +20,8 @@ pub(super) struct Session {
     /// The value of `--timeout`, which only some commands have.
     request_timeout: Duration,
     connections: OnceLock<(Arc<Ssh>, Hosts)>,
+    /// False if another session goes on with the connections after this one.
+    ends_connections: bool,
 }
 
 impl Session {
@@ -29,6 +31,7 @@ impl Session {
             request_timeout: invocation.timeout,
             run: Run::new(invocation, state),
             connections: OnceLock::new(),
+            ends_connections: true,
         }
     }
 
@@ -39,7 +42,29 @@ impl Session {
             request_timeout: invocation.timeout,
             run: self.run.resume(invocation, state),
             connections: self.connections.clone(),
+            ends_connections: true,
         }
+    }
+
+    /// The session of a command that this one runs. It reads the receipts anew, and nobody has to log in
+    /// again.
+    pub(super) fn nested(&self, flags: GlobalArgs, invocation: Invocation, state: PathBuf) -> Self {
+        Self {
+            flags,
+            request_timeout: invocation.timeout.max(self.request_timeout),
+            run: Run::new(invocation, state),
+            connections: self.connections.clone(),
+            ends_connections: self.connections.get().is_none(),
+        }
+    }
+
+    /// As [`Session::nested`], for a command that looks at the cluster once more.
+    pub(super) fn again(&self) -> Self {
+        self.nested(
+            self.flags.clone(),
+            Invocation::default(),
+            self.run.state().to_owned(),
+        )
     }
 
     /// A session that knows nothing of this one's hosts and receipts, for a command that repeats
@@ -109,6 +134,8 @@ impl Deref for Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.report_uploads();
-        self.hosts().close();
+        if self.ends_connections {
+            self.hosts().close();
+        }
     }
 }

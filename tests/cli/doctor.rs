@@ -4,7 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use etcdha::cli::tree;
-use etcdha_planner::request::{AddRequest, RemoveRequest, RepointRequest, ServerSelection};
+use etcdha_planner::request::{
+    AddRequest, Backup, RemoveRequest, RepairRequest, RepointRequest, ServerSelection,
+    WorkflowRequest,
+};
 use etcdha_planner::{Command, PromoteRequest, ReleaseRequest, Request};
 
 use crate::harness::Sandbox;
@@ -92,6 +95,52 @@ fn every_kind_of_advice_is_a_valid_command_line() {
         },
         Request::Repoint(RepointRequest::new(ServerSelection::All)),
     ];
+    let backup = Backup::with_files;
+    let flags = |flags: &[&str]| flags.iter().map(|flag| (*flag).to_owned()).collect();
+    let workflows = [
+        WorkflowRequest::Apply,
+        WorkflowRequest::RestoreFiles(None),
+        WorkflowRequest::RestoreFiles(Some(backup())),
+        WorkflowRequest::Restore {
+            backup: backup(),
+            flags: flags(&["--replace-running"]),
+        },
+        WorkflowRequest::Recover {
+            flags: flags(&["--without", "m1,m2"]),
+        },
+        WorkflowRequest::MakeKey,
+        WorkflowRequest::UpdateMember {
+            name: "m1".parse().unwrap(),
+            knows_address: true,
+        },
+        WorkflowRequest::SaveSnapshot("rescued.db".to_owned()),
+        WorkflowRequest::InstallSchedule { is_declared: true },
+        WorkflowRequest::InstallSchedule { is_declared: false },
+        WorkflowRequest::Drill {
+            metrics_file: "drill.prom".to_owned(),
+        },
+        WorkflowRequest::InstallFrontEnd,
+        WorkflowRequest::CheckFrontEnd,
+        WorkflowRequest::UploadConfig,
+        WorkflowRequest::EnableTls { close_plain: true },
+        WorkflowRequest::RequestCertificates,
+        WorkflowRequest::CheckCertificates,
+        WorkflowRequest::WriteKubeconfig,
+        WorkflowRequest::Discover,
+        WorkflowRequest::Doctor,
+        WorkflowRequest::Status,
+        WorkflowRequest::Resume,
+        WorkflowRequest::Undo,
+        WorkflowRequest::Abandon,
+    ];
+    let repair = Request::Repair(RepairRequest {
+        names: names(),
+        set_aside: true,
+    });
+    let others = others
+        .into_iter()
+        .chain(workflows.map(Request::from))
+        .chain([repair]);
     let pausing = pausing.map(|request| (request, true));
     for (request, allow_quorum_risk) in pausing
         .into_iter()

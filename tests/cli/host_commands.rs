@@ -189,6 +189,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("node check", Refuses(&["node check", "node check m2"])),
     ("node clean", Local),
     ("node prepare", Refuses(&["node prepare --yes"])),
+    ("node repair", Refuses(&["node repair m2 --yes"])),
     ("node serve", Local),
     ("node sudo", Local),
     ("resume", Passes("resume --yes")),

@@ -83,6 +83,14 @@ pub fn settings(host: &Host) -> Result<Settings, FileError> {
     kubeadm::output(host, &["containerd", "config", "dump"], TIMEOUT).map(|text| parse(&text))
 }
 
+/// Returns the settings of a containerd that has no configuration.
+///
+/// # Errors
+/// containerd is missing.
+pub fn default_settings(host: &Host) -> Result<Settings, FileError> {
+    kubeadm::output(host, &["containerd", "config", "default"], TIMEOUT).map(|text| parse(&text))
+}
+
 /// The dump has one key on each line. The second name of each setting is that of containerd 2.
 fn parse(dump: &str) -> Settings {
     let values = |keys: [&str; 2]| {

@@ -39,13 +39,15 @@ pub struct PodContainer {
     pub name: String,
 }
 
-/// The signal that stops a process.
+/// The signal that is sent to a process.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Stop {
     /// With SIGTERM.
     Terminate,
     /// With SIGKILL.
     Kill,
+    /// SIGCONT lets a frozen process go on.
+    Continue,
 }
 
 impl Process {
@@ -78,6 +80,7 @@ fn signal(root: &Path, process: &Process, stop: Stop) -> Result<(), FileError> {
     let signal = match stop {
         Stop::Terminate => Signal::TERM,
         Stop::Kill => Signal::KILL,
+        Stop::Continue => Signal::CONT,
     };
     let sent = match pid {
         _ if root != Path::new("/") => Err(Errno::PERM),
@@ -103,6 +106,32 @@ pub(crate) fn of(host: &Host, program: &str) -> Result<Vec<Process>, FileError> 
             .or_else(|| read_all(Path::new("/proc"), program))
             .unwrap_or_default())
     })
+}
+
+/// Finds the processes that a signal has suspended. Those with a terminal are left out, because a person
+/// has suspended them there.
+///
+/// # Errors
+/// The host can't be reached.
+pub fn frozen(host: &Host) -> Result<Vec<Process>, FileError> {
+    host.dispatch(Request::FrozenProcesses, |root| {
+        let entries = fs::read_dir(root.join("proc"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let found = entries.filter_map(|entry| {
+            let pid = entry.file_name().to_str()?.parse().ok()?;
+            let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
+            is_frozen(&stat).then(|| read_one(&entry.path(), pid))?
+        });
+        Ok(found.collect())
+    })
+}
+
+/// The third field of `/proc/PID/stat` is the state, and the seventh is the terminal (proc(5)).
+fn is_frozen(stat: &str) -> bool {
+    let rest = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
+    matches!(Vec::from_iter(rest.split(' '))[..], ["T", _, _, _, "0", ..])
 }
 
 /// Returns `None` if the directory lists no process at all.

@@ -91,13 +91,58 @@ pub fn unit_state(host: &Host, unit: &str) -> Result<UnitState, FileError> {
         unit,
     ];
     let text = host.run_checked("systemctl", &args, READ_TIMEOUT)?;
+    Ok(parse_state(&text))
+}
+
+fn parse_state(text: &str) -> UnitState {
     let value = |prefix| text.lines().find_map(|line| line.strip_prefix(prefix));
-    Ok(UnitState {
+    UnitState {
         active: value("ActiveState=").unwrap_or_default().to_owned(),
         result: value("Result=").unwrap_or_default().to_owned(),
         has_job: value("Job=").is_some_and(|job| !job.is_empty() && job != "0"),
         is_restarting: value("SubState=").is_some_and(|state| state.starts_with("auto-restart"))
             || value("NRestarts=").is_some_and(|count| count != "0"),
+    }
+}
+
+/// What systemd says about a unit that it has loaded.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoadedUnit {
+    pub name: String,
+    pub state: UnitState,
+    /// True while it waits for its next start after an exit.
+    pub is_between_starts: bool,
+    /// True if it is enabled, or another unit starts it.
+    pub starts_at_boot: bool,
+    /// True after `systemctl freeze`.
+    pub is_frozen: bool,
+}
+
+/// Returns those of these units that systemd knows, with one call of `systemctl`.
+///
+/// # Errors
+/// `systemctl` can't be run, or fails.
+pub fn loaded_units(host: &Host, names: &[&str]) -> Result<Vec<LoadedUnit>, FileError> {
+    let properties = "--property=Id,LoadState,ActiveState,SubState,Result,Job,NRestarts,\
+                      UnitFileState,WantedBy,RequiredBy,FreezerState";
+    let args = [&["show", properties], names].concat();
+    let text = host.run_checked("systemctl", &args, READ_TIMEOUT)?;
+    Ok(text.split("\n\n").filter_map(parse_loaded).collect())
+}
+
+fn parse_loaded(text: &str) -> Option<LoadedUnit> {
+    let value = |prefix| {
+        text.lines()
+            .find_map(|line| line.strip_prefix(prefix))
+            .unwrap_or_default()
+    };
+    let is_pulled_in = !value("WantedBy=").is_empty() || !value("RequiredBy=").is_empty();
+    (value("LoadState=") != "not-found").then(|| LoadedUnit {
+        name: value("Id=").to_owned(),
+        state: parse_state(text),
+        is_between_starts: value("SubState=").starts_with("auto-restart"),
+        starts_at_boot: is_pulled_in || value("UnitFileState=") == "enabled",
+        is_frozen: value("FreezerState=") == "frozen",
     })
 }
 

@@ -45,6 +45,12 @@ pub struct ControlPlaneFacts {
     /// Workers of the cluster file that have joined the cluster, and have no Node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workers_without_node: Vec<NodeName>,
+    /// The nodes of the cluster file that have a Node. It is `None` if the API did not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registered: Option<Vec<NodeName>>,
+    /// The master that alone has the address of an endpoint which is not etcdha's front end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub only_holder: Option<(NodeName, IpAddr)>,
     /// The Nodes that the cluster file does not name.
     pub undeclared_nodes: Vec<ListedNode>,
     /// The nodes on which a proxy that `apply` has installed does not run, each with these units.

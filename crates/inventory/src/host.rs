@@ -1,5 +1,6 @@
 //! The facts about one node's host.
 
+use crate::programs::NodeHealth;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -56,6 +57,8 @@ pub struct HostFacts {
     pub trouble: Fact<Trouble>,
     #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
     pub pods: Fact<MasterPods>,
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub health: Fact<NodeHealth>,
     /// What is left of its member and its control plane.
     #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
     pub remains: Fact<Remains>,
@@ -190,6 +193,9 @@ pub struct Trouble {
     /// True if an external member has its database, but not the files that say where its log is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_have_log_elsewhere: bool,
+    /// The name by which its peers call it, and the address of that name, if the host does not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated_name: Option<(String, IpAddr)>,
     /// An address in its files that the host does not have.
     pub lost_address: Option<IpAddr>,
     pub certificate: Option<(PathBuf, CertificateFault)>,
@@ -229,6 +235,7 @@ impl HostFacts {
             next_start: Fact::NotCollected,
             trouble: Fact::NotCollected,
             pods: Fact::NotCollected,
+            health: Fact::NotCollected,
             remains: Fact::NotCollected,
             files: Fact::NotCollected,
             front_end: Fact::NotCollected,

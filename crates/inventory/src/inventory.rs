@@ -1,5 +1,6 @@
 //! The top level of the inventory.
 
+use crate::programs::LintViolation;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -67,6 +68,8 @@ pub struct Inventory {
     #[serde(rename = "signers", skip_serializing_if = "Fact::is_not_collected")]
     pub trust: Fact<BTreeMap<String, String>>,
     pub host_check: Fact<NodeCheckReport>,
+    #[serde(skip_serializing_if = "Fact::is_not_collected")]
+    pub lint: Fact<Vec<LintViolation>>,
     pub runs: Fact<Runs>,
     /// The node on which the cluster file expects the key of etcd's CA.
     pub ca_host: Fact<NodeName>,
@@ -222,6 +225,12 @@ impl Inventory {
             config.filter(|config| config.id == listed.info.id).cloned()
         });
         configs.collect()
+    }
+
+    /// Returns true if programs may be down, or files away, because a run wants it so.
+    pub fn is_held_by_run(&self) -> bool {
+        let unfinished = self.runs.known().and_then(|runs| runs.unfinished.as_ref());
+        unfinished.is_some_and(|run| run.is_running || !run.allows_repairs)
     }
 
     /// Returns true if a run is known to be under way or interrupted. Such a run stops members and

@@ -46,6 +46,10 @@ pub enum Part {
     /// The CAs, keys and revocation lists that a backup must match. It needs `Schedules`.
     Trust,
     Drills,
+    /// Whether each node's files are sound, its programs run, and its requests reach the API.
+    Health,
+    /// The rules of `lint` that the files on the hosts break.
+    Lint,
     /// The receipts of earlier runs.
     Runs,
     /// Whether etcd's CA is being rotated.

@@ -19,6 +19,9 @@ pub struct UnfinishedRun {
     pub description: String,
     /// True if it still holds a lock.
     pub is_running: bool,
+    /// True unless it has stopped a member or a pod on purpose.
+    #[serde(default)]
+    pub allows_repairs: bool,
 }
 
 impl UnfinishedRun {

@@ -135,6 +135,8 @@ pub enum Failure {
         number: usize,
         /// The step.
         what: String,
+        /// Where it ran.
+        on: Target,
         /// The cause.
         #[source]
         error: StepError,
@@ -339,6 +341,7 @@ async fn fail_and_roll_back(
         .await;
     Failure::Step {
         number: failed + 1,
+        on: step.on.clone(),
         what: step.action.to_string(),
         error,
         kept: kept(&journal.receipt, &undone),

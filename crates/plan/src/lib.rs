@@ -38,7 +38,6 @@ pub use step::{
     CreatedFile, DataReplacement, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile,
     Reversibility, Step, StepError, VotersAfter,
 };
-pub use steps::FirstSegment;
 pub use steps::{
     Action, AddLearner, AddUser, CaIssue, CaTarget, ChangeKernel, ChownFiles, CopyCrl, CrlParams,
     CrlWrite, DataSwap, EmptyDir, FileExpectation, InitialPeer, InstallCa, JoinTarget, LeafIssue,
@@ -56,6 +55,7 @@ pub use steps::{
     ApplyAddon, CleanFrontend, FirstMember, InitFiles, InitPart, InstallService, KubeadmInit,
     PackageManager, ReloadService, SetDrained, SpreadDns, VerifyNoWrites, VerifyOneOwner,
 };
+pub use steps::{BootstrapKubelet, FirstSegment, ResumeProgram, ReviveService};
 pub use steps::{
     Compact, Defragment, Disarm, EnableDowngrade, EnableUnit, FileToInstall, ForceRaftSnapshot,
     ImportImages, InstallFiles, PullImage, ReplaceAddress, ReplaceCertificates, RestartProgram,

@@ -57,6 +57,9 @@ pub struct Receipt {
     /// Names of the locks that the run held. Undoing it takes the same locks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
+    /// True for a repair, which neither ends nor replaces an earlier run that is unfinished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_repair: bool,
     /// How it ended; absent while it runs or after a kill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<RunResult>,
@@ -265,6 +268,7 @@ impl Receipt {
             revision: 0,
             cluster: None,
             locks: Vec::new(),
+            is_repair: false,
             result: None,
             request: None,
             phases: Vec::new(),

@@ -1,7 +1,8 @@
 //! Everything that decides, as pure functions of an inventory.
 //!
 //! `examine` turns an inventory into findings, and `commands` turns it and a request into a plan.
-//! Both use the same `guards`, and `loss` for a cluster that has lost files or data.
+//! Both use the same `guards`, `damage` for what is broken on a host, and `loss` for a
+//! cluster that has lost files or data.
 //! The `simulator` applies a plan's steps to an inventory.
 //!
 //! Invariant: this crate does no I/O. It depends on neither `host` nor `clients`, and `clippy.toml`
@@ -9,6 +10,7 @@
 
 pub mod commands;
 pub mod credentials;
+pub mod damage;
 pub mod examine;
 pub mod findings;
 pub mod guards;

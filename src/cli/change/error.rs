@@ -4,7 +4,7 @@ use etcdha_host::lock::LockError;
 use etcdha_host::trust::InsecurePermissions;
 use etcdha_inventory::UnfinishedRun;
 use etcdha_model::{RefusalId, node_path};
-use etcdha_plan::{Failure, StepError};
+use etcdha_plan::{Failure, StepError, Target};
 use etcdha_workflow::run::{Run, RunError};
 
 use super::{aftermath, list, state};
@@ -91,6 +91,7 @@ fn failure(failure: Failure) -> CliError {
         Failure::Step {
             number,
             what,
+            on,
             error,
             undone,
             kept,
@@ -117,10 +118,12 @@ fn failure(failure: Failure) -> CliError {
                 StepError::Refused { fix, .. } => shown.fix(fix),
                 _ => shown,
             };
-            let again = match &error {
-                StepError::Pod { .. } => "after that, run the command again",
-                _ => "correct the cause and run it again",
+            let is_explained = matches!(error, StepError::Pod { .. } | StepError::Refused { .. });
+            let shown = match &on {
+                Target::Node(name) if !is_explained => shown.on_host(name.as_str()),
+                _ => shown,
             };
+            let again = "after that, run the command again";
             let shown = if undone.is_empty() {
                 shown
             } else {

@@ -4,6 +4,7 @@ mod check;
 mod clean;
 pub(super) mod packages;
 mod prepare;
+mod repair;
 
 use std::path::PathBuf;
 
@@ -15,7 +16,7 @@ use super::exit_code::ExitCode;
 use super::output::Output;
 use super::session::Session;
 
-/// Check and prepare hosts, or remove etcdha from them
+/// Check, prepare and repair hosts, or remove etcdha from them
 #[derive(Args, Debug)]
 pub(super) struct NodeArgs {
     #[command(subcommand)]
@@ -26,6 +27,7 @@ pub(super) struct NodeArgs {
 enum NodeCommand {
     Check(check::CheckArgs),
     Prepare(prepare::PrepareArgs),
+    Repair(Box<repair::RepairArgs>),
     Clean(Box<clean::CleanArgs>),
     Packages(packages::PackagesArgs),
     /// Run as the agent of an etcdha on another machine; for internal use
@@ -52,6 +54,7 @@ pub(super) fn run(args: &NodeArgs, session: &Session, output: &Output) -> Outcom
     match &args.command {
         NodeCommand::Check(args) => return check::run(args, session, output),
         NodeCommand::Prepare(args) => return prepare::run(args, session, output),
+        NodeCommand::Repair(args) => return repair::run(args, session, output),
         NodeCommand::Clean(args) => return clean::run(args, session, output),
         NodeCommand::Packages(args) => return packages::run(args, session, output),
         NodeCommand::Serve => node::serve::serve().map_err(CliError::from)?,

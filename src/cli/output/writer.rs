@@ -28,6 +28,8 @@ pub struct Output {
     colour: ColorChoice,
     /// True once a result could not be printed because the reader had closed the pipe.
     is_pipe_closed: Arc<AtomicBool>,
+    /// True if stdout is reserved for the result of another command.
+    is_nested: bool,
 }
 
 impl Output {
@@ -43,6 +45,16 @@ impl Output {
             quiet,
             colour,
             is_pipe_closed: Arc::default(),
+            is_nested: false,
+        }
+    }
+
+    /// Returns the output for a command that this one runs. Its results go to stderr, for people.
+    pub(in crate::cli) fn nested(&self) -> Self {
+        Self {
+            format: Format::Table,
+            is_nested: true,
+            ..self.clone()
         }
     }
 
@@ -86,6 +98,10 @@ impl Output {
     /// # Errors
     /// A write error, or a closed pipe, which ends the run quietly.
     pub fn raw(&self, text: &str) -> Result<(), CliError> {
+        if self.is_nested {
+            self.write_stderr(text);
+            return Ok(());
+        }
         let stdout = io::stdout().lock();
         let mut stream = AutoStream::new(stdout, self.colour);
         let written = stream

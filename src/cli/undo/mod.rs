@@ -165,7 +165,9 @@ fn partial_error(found: &FoundReceipt, result: &RolledBack, why: Option<String>)
     let error = down.fold(error, CliError::detail);
     match why {
         Some(why) => error.detail(format!("the rollback stops at {why}")),
-        None if result.stuck.is_empty() => error.fix("correct the cause, then: etcdha undo"),
+        None if result.stuck.is_empty() => {
+            error.fix("etcdha doctor looks for the cause; after its advice: etcdha undo")
+        }
         None => error.fix(format!(
             "when {} can be changed again: etcdha undo",
             Vec::from_iter(result.stuck.iter().map(Target::name)).join(", ")

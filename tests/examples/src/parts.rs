@@ -14,6 +14,7 @@ pub fn only(inventory: &Inventory, parts: &[Part]) -> Inventory {
     let mut left = inventory.clone();
     keep(&mut left.etcd, wants(Part::Etcd));
     keep(&mut left.apiservers, wants(Part::Apiservers));
+    keep(&mut left.lint, wants(Part::Lint));
     keep(&mut left.kubernetes, wants(Part::Kubernetes));
     if !wants(Part::Releases) {
         left.etcd_details.cluster_versions.clear();
@@ -28,6 +29,7 @@ pub fn only(inventory: &Inventory, parts: &[Part]) -> Inventory {
         keep(&mut host.log_owner, wants(Part::Databases));
         keep(&mut host.programs, wants(Part::Databases));
         keep(&mut host.next_start, wants(Part::NextStarts));
+        keep(&mut host.health, wants(Part::Health));
         keep(&mut host.front_end, wants(Part::FrontEnds));
         keep(
             &mut host.drains,

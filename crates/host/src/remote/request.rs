@@ -57,6 +57,8 @@ pub(crate) enum Request {
     IsReadOnly(PathBuf),
     /// [`processes::of`].
     Processes(String),
+    /// [`processes::frozen`].
+    FrozenProcesses,
     /// [`processes::stop`].
     Stop(processes::Process, processes::Stop),
 
@@ -226,6 +228,7 @@ impl Request {
             Self::FreeBytes(path) => encode(&space::free_bytes(&path)?),
             Self::IsReadOnly(path) => encode(&space::is_read_only(&path)?),
             Self::Processes(program) => encode(&processes::of(&Host::Local, &program)?),
+            Self::FrozenProcesses => encode(&processes::frozen(&Host::Local)?),
             Self::Stop(process, stop) => encode(&processes::stop(&Host::Local, &process, stop)?),
             Self::Sysctl(setting, value) => encode(&kernel::set(&setting, &value)?),
             Self::Clock => encode(&SystemTime::now()),

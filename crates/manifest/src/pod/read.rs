@@ -11,6 +11,22 @@ use crate::ManifestError;
 use crate::yaml::{self, NodeId, NodeKind, Position, Scalar, Tree};
 
 impl StaticPod {
+    /// Returns true if a manifest ends before its pod is complete. What is left may still be valid.
+    pub fn is_cut_short(bytes: &[u8]) -> bool {
+        let text = etcdha_model::file_text(bytes);
+        let ends_line = text.ends_with('\n');
+        let Ok(pod) = Self::parse(bytes) else {
+            return !(ends_line && text.contains("volumes:"));
+        };
+        if ends_line && text.contains("hostNetwork") {
+            return false;
+        }
+        let mut mounts = pod.containers.iter().flat_map(|it| &it.mounts);
+        let has_all_volumes = mounts.all(|mount| pod.volume(&mount.name.value).is_some());
+        let lacks_image = pod.containers.iter().any(|it| it.image.is_none());
+        lacks_image || pod.volumes.is_empty() || !(ends_line || has_all_volumes)
+    }
+
     /// Reads a manifest, YAML or JSON.
     ///
     /// # Errors

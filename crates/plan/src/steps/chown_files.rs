@@ -21,7 +21,7 @@ pub struct ChownFiles {
     pub uid: u32,
     /// Its GID on the node.
     pub gid: u32,
-    /// Keys, certificates and the data directory, which the user will own. Modes are unchanged.
+    /// Keys, certificates and the data directory, which the user will own and may read.
     pub owned: Vec<PathBuf>,
     /// Directories that its group may enter and list (mode 0750); their owner stays.
     pub entered: Vec<PathBuf>,
@@ -65,6 +65,15 @@ impl Operation for ChownFiles {
                 node.path(path)
             };
             files::chown(&local, Some(self.uid), Some(self.gid))?;
+            let found = stat::require(&local)?;
+            let needed = if found.kind == stat::FileKind::Dir {
+                0o700
+            } else {
+                0o400
+            };
+            if found.mode & needed != needed {
+                files::change_mode(&local, found.mode | needed | 0o200)?;
+            }
         }
         Ok(Outcome::Plain)
     }

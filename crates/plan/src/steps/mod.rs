@@ -9,6 +9,7 @@ mod add_user;
 mod allow_kubelet_access;
 mod apply_addon;
 mod backup;
+mod bootstrap_kubelet;
 mod change_kernel;
 mod chown_files;
 mod clean_frontend;
@@ -70,7 +71,9 @@ mod restart_member;
 mod restart_program;
 pub(super) mod restore_data_dir;
 mod restore_mark;
+mod resume_program;
 mod retire_member;
+mod revive_service;
 mod set_cluster_info_ca;
 mod set_config_map_server;
 mod set_drained;
@@ -127,6 +130,7 @@ pub use add_learner::AddLearner;
 pub use add_user::AddUser;
 pub use allow_kubelet_access::AllowKubeletAccess;
 pub use apply_addon::ApplyAddon;
+pub use bootstrap_kubelet::BootstrapKubelet;
 pub use change_kernel::ChangeKernel;
 pub use chown_files::ChownFiles;
 pub use clean_frontend::CleanFrontend;
@@ -185,7 +189,9 @@ pub use restart_member::RestartMember;
 pub use restart_program::{RestartProgram, Starter};
 pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, TargetDir};
 pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
+pub use resume_program::ResumeProgram;
 pub use retire_member::{REMOVED, RetireMember, Supervisor};
+pub use revive_service::ReviveService;
 use serde::{Deserialize, Serialize};
 pub use set_cluster_info_ca::SetClusterInfoCa;
 pub use set_config_map_server::SetConfigMapServer;
@@ -545,4 +551,10 @@ actions! {
     StoreCa(StoreCa),
     /// Copies a directory of keys on its host, before another step deletes it.
     KeepDirectory(KeepDirectory),
+    /// Lets a frozen program go on.
+    ResumeProgram(ResumeProgram),
+    /// Starts a service that should run, and checks that it stays up.
+    ReviveService(ReviveService),
+    /// Gets a kubelet new credentials.
+    BootstrapKubelet(Box<BootstrapKubelet>),
 }

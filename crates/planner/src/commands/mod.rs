@@ -15,6 +15,7 @@ pub mod recover;
 mod refusal_tests;
 pub mod release;
 pub mod remove;
+pub mod repair;
 pub mod replace;
 pub mod repoint;
 pub mod restart;
@@ -60,7 +61,8 @@ pub fn needs(request: &Request) -> Vec<Part> {
         Request::Add(_) => add::NEEDS.into(),
         Request::Remove(_) | Request::Clean(_) => remove::NEEDS.into(),
         Request::Replace { .. } => [add::NEEDS, remove::NEEDS].concat(),
-        Request::Repoint(_) => Vec::new(),
+        Request::Repoint(_) | Request::Workflow(_) => Vec::new(),
+        Request::Repair(_) => repair::NEEDS.into(),
         Request::Compact(_) | Request::Disarm => vec![Part::Etcd],
         Request::MoveLeader { .. } => {
             vec![Part::Etcd, Part::Setups, Part::Databases, Part::Kubernetes]
@@ -96,6 +98,8 @@ pub fn plan(request: &Request, options: &Options, inventory: &Inventory) -> Resu
         Request::Compact(compaction) => compact::plan(inventory, *compaction),
         Request::Certificates(request) => certificates::plan(request, options, inventory),
         Request::Disarm => alarm::plan(inventory),
+        Request::Repair(request) => repair::plan(request, options, inventory),
+        Request::Workflow(_) => Err(not_collected("what this command observes for itself")),
         Request::ChangeRelease(target) => release::plan(inventory, target, options),
         Request::MoveLeader { to } => Ok(roles::move_leader(inventory, to.as_deref())?.0),
         Request::Promote(promote) => roles::promote(inventory, promote, options),
@@ -191,8 +195,9 @@ pub(crate) fn try_guards(
             let mut phases = replacement(inventory, old, new)?.into_iter().take(1);
             phases.try_for_each(|first| try_guards(&first, options, inventory))
         }
-        // Each of its guards needs a trial with the apiservers' own files.
-        Request::Repoint(_) => Ok(()),
+        // A repointing needs a trial with the apiservers' own files, and the others collect more facts too.
+        // The findings that advise a repair have asked its guards.
+        Request::Repoint(_) | Request::Workflow(_) | Request::Repair(_) => Ok(()),
         Request::MoveLeader { .. }
         | Request::Promote(_)
         | Request::Compact(_)

@@ -14,7 +14,7 @@ use crate::commands::try_guards;
 use crate::findings::{Finding, FindingId, Fix};
 use crate::guards::agreement::ensure_removal_is_survived;
 use crate::guards::known::require_cluster;
-use crate::request::{CertificateRequest, Existing};
+use crate::request::{CertificateRequest, Existing, WorkflowRequest};
 use crate::{Options, Request};
 
 pub(super) fn adapt(findings: &mut [Finding], inventory: &Inventory) {
@@ -48,17 +48,15 @@ pub(super) fn for_lost_master(inventory: &Inventory, name: &NodeName) -> Option<
     }
     let host = inventory.host(name)?;
     if matches!(host.access, Fact::Known(Access::LoginFailed { .. })) {
-        let fix = Fix::action(
-            "reinstall it, or give it state: absent and add another host to the cluster file, \
-             then: etcdha apply",
+        let fix = Fix::request(WorkflowRequest::Apply).after(
+            "reinstall it, or give it state: absent and add another host to the cluster file",
         );
         return Some(fix.when(format!("If {name} does not come back")));
     }
     let is_bare = host.setup.is_absent()
         && host.pods.known().is_some_and(|it| it.pods.is_empty())
         && host.data.known().is_some_and(|data| !data.has_log);
-    (host.can_run() && is_bare)
-        .then(|| Fix::action("etcdha apply").when(format!("To set {name} up as a master again")))
+    (host.can_run() && is_bare).then(|| Fix::request(WorkflowRequest::Apply))
 }
 
 fn is_about_expiry(id: FindingId) -> bool {
@@ -140,8 +138,9 @@ fn add_obstacles(fix: &mut Fix, inventory: &Inventory) {
             .map(|refusal| refusal.id)
     };
     fix.obstacles.clear();
-    let mut refusal = refusal_with(false);
-    // A removal lowers the tolerance for good, so its risk is not advised.
+    // A removal lowers the tolerance for good, so its risk is advised only if the member joins again.
+    let rejoins = matches!(command.request, Request::Remove(_)) && fix.next.is_some();
+    let mut refusal = refusal_with(rejoins);
     let only_pauses = !matches!(
         command.request,
         Request::Remove(_) | Request::Replace { .. }
@@ -149,13 +148,14 @@ fn add_obstacles(fix: &mut Fix, inventory: &Inventory) {
     if refusal == Some(RefusalId::QuorumAtRisk) && only_pauses {
         refusal = refusal_with(true);
         command.allow_quorum_risk = true;
-        fix.obstacles.push("when clients can bear a short pause");
+        fix.obstacles
+            .push("when clients can bear a short pause".to_owned());
     }
     fix.obstacles.extend(refusal.map(precondition));
 }
 
-fn precondition(refusal: RefusalId) -> &'static str {
-    match refusal {
+fn precondition(refusal: RefusalId) -> String {
+    let text = match refusal {
         RefusalId::MemberUnhealthy | RefusalId::LearnerLimit | RefusalId::AlarmRaised => {
             "once all members are healthy and vote"
         }
@@ -173,10 +173,14 @@ fn precondition(refusal: RefusalId) -> &'static str {
         RefusalId::HostRootMissing | RefusalId::HostUnreachable => "once the hosts can be reached",
         RefusalId::CaRotating => "once the rotation of the CA is finished",
         RefusalId::CaUnusable => {
-            "once the CA's key is on a master, or the CA has signed what etcdha certs csr --all requests"
+            let command = WorkflowRequest::RequestCertificates;
+            return format!(
+                "once the CA's key is on a master, or the CA has signed what {command} requests"
+            );
         }
         _ => "once the other findings are dealt with",
-    }
+    };
+    text.to_owned()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Judges which etcd each apiserver uses, whether it is ready, and who holds the leases.
 
+use crate::request::WorkflowRequest;
 use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::{ApiserverRow, Inventory, LeaseRow, Part};
 use etcdha_manifest::kubeadm::component::Component;
@@ -51,7 +52,10 @@ impl ApiserverStatus {
         if view.is_some_and(|view| view.foreign().next().is_some()) {
             let message = "the endpoints belong to several clusters";
             let finding = Finding::new(FindingId::TwoClusters, message);
-            found.push(finding.with_fix("etcdha status says which etcd to stop"));
+            found.push(finding.with_fix(format!(
+                "{} says which etcd to stop",
+                WorkflowRequest::Status
+            )));
         }
         found.extend(problems(&apiservers, &leases));
         Self {

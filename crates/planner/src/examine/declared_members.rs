@@ -9,13 +9,18 @@ use super::second_cluster::Stray;
 use super::status::MemberRow;
 use crate::Request;
 use crate::findings::{Finding, FindingId};
-use crate::request::AddRequest;
+use crate::request::{AddRequest, Backup, WorkflowRequest};
 
 /// Only the operator can tell whether the cluster file is wrong, or the cluster has split.
-const MERGE_CLUSTERS: &str = "take the other clusters' hosts out of the cluster file. If they are meant to \
-    be one cluster, each has writes that the others lack: save each with etcdha snapshot save FILE \
-    --endpoints URL, stop etcd where the data is not wanted, then run etcdha \
-                 restore FILE --replace-running with the snapshot that is to stay";
+fn merge_clusters() -> String {
+    let save = WorkflowRequest::SaveSnapshot("FILE".to_owned());
+    let restore = WorkflowRequest::restore(Backup::in_file("FILE"), &["--replace-running"]);
+    format!(
+        "take the other clusters' hosts out of the cluster file. If they are meant to be one \
+         cluster, each has writes that the others lack: save each with {save} --endpoints URL, stop \
+         etcd where the data is not wanted, then run {restore} with the snapshot that is to stay"
+    )
+}
 
 /// The differences between the cluster file and the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -136,8 +141,9 @@ impl OtherMembers {
             Finding::new(FindingId::SecondCluster, message)
         });
         let mixed = Self::mixed(&unrelated, own);
-        let mixed = mixed
-            .map(|message| Finding::new(FindingId::TwoClusters, message).with_fix(MERGE_CLUSTERS));
+        let mixed = mixed.map(|message| {
+            Finding::new(FindingId::TwoClusters, message).with_fix(merge_clusters())
+        });
         split.chain(mixed).collect()
     }
 

@@ -7,9 +7,11 @@ use std::path::PathBuf;
 use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
 use etcdha_inventory::{HostFacts, Inventory, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{ClusterSpec, NodeName, counted};
+use etcdha_model::{ClusterSpec, NodeName};
 
+use crate::Request;
 use crate::findings::{Danger, Finding, FindingId, Fix};
+use crate::request::{Backup, WorkflowRequest};
 
 /// Parts of the messages with which a scheduler or a controller manager exits because the API was
 /// away. The kubelet restarts it, and nothing has to be corrected.
@@ -131,7 +133,7 @@ fn cause(master: &MasterPods, pod: &PodFacts) -> Option<Finding> {
         (Process::Absent, _) if master.is_kubelet_stopped => {
             let message = format!("{name}: the kubelet is stopped, so nothing starts {program}");
             let finding = Finding::new(FindingId::KubeletStopped, message);
-            Some(finding.with_fix(format!("on {name}: systemctl start kubelet")))
+            Some(finding.with_request(Request::repair_of(name)))
         }
         (Process::Absent, Some(logged)) if logged.is_fatal => {
             let message = format!("{name}: {program} has exited with: {}", logged.text);
@@ -149,7 +151,7 @@ fn cause(master: &MasterPods, pod: &PodFacts) -> Option<Finding> {
                 None => format!("{name}: {program} does not run, and has logged no reason"),
             };
             let finding = Finding::new(FindingId::ComponentNotRunning, message);
-            Some(finding.with_fix_if("if it does not start, see there", "journalctl -u kubelet"))
+            Some(finding.with_request(Request::repair_of(name)))
         }
         (Process::Runs, Some(logged)) => {
             let message = format!("{name}: {program} is not ready, and logs: {}", logged.text);
@@ -169,14 +171,15 @@ fn missing_manifest(master: &MasterPods, component: Component) -> Finding {
 }
 
 fn lost_files(master: &MasterPods, masters: &[MasterPods], are_all_seen: bool) -> Option<Finding> {
-    let (first, others) = master.lost_files.split_first()?;
-    let others = match others.len() {
-        0 => String::new(),
-        count => format!(" and {}", counted(count, "other file")),
-    };
-    let (name, first) = (&master.name, first.display());
-    let message =
-        format!("{name} lacks {first}{others}, without which its control plane can't start");
+    master.lost_files.first()?;
+    let paths = Vec::from_iter(
+        master
+            .lost_files
+            .iter()
+            .map(|path| path.display().to_string()),
+    );
+    let (name, paths) = (&master.name, paths.join(", "));
+    let message = format!("{name} lacks {paths}, without which its control plane can't start");
     let mut finding = Finding::new(FindingId::FilesLost, message).on(master.name.as_str());
     finding.fix = Some(put_back(master, masters, false));
     let mut set_up = masters.iter().filter(|it| !it.pods.is_empty());
@@ -194,9 +197,9 @@ fn for_manifest(master: &MasterPods, masters: &[MasterPods], component: Componen
         return command;
     }
     let (name, phase) = (&master.name, component.name().trim_start_matches("kube-"));
-    Fix::action(format!(
-        "{command}; without a backup, write it on {name} with the configuration that the cluster \
-         was created with: kubeadm init phase control-plane {phase} --config FILE"
+    command.or_else(format!(
+        "without a backup, write it on {name} with the configuration that the cluster was created \
+         with: kubeadm init phase control-plane {phase} --config FILE"
     ))
 }
 
@@ -223,11 +226,9 @@ fn put_back(master: &MasterPods, masters: &[MasterPods], lacks_manifest: bool) -
 
 /// Returns the command that puts lost files back, with a backup unless the hosts have all it needs.
 pub(super) fn restore_files(are_hosts_enough: bool) -> Fix {
-    if are_hosts_enough {
-        Fix::action("etcdha restore --files-only")
-    } else {
-        Fix::action("etcdha restore BACKUP --identity FILE --files-only")
-    }
+    Fix::request(WorkflowRequest::RestoreFiles(
+        (!are_hosts_enough).then(Backup::with_files),
+    ))
 }
 
 /// Returns that command for a master whose member lacks its manifest or its certificates. Returns

@@ -29,7 +29,13 @@ pub(super) fn outdated_file(spec: &ClusterSpec, view: &ClusterView) -> Option<Fi
         ""
     };
     let upgrade = if declared > newest {
-        format!("; or upgrade them: etcdha etcd upgrade --to {declared}")
+        let request = ReleaseRequest {
+            to: declared.clone(),
+            is_downgrade: false,
+            image: None,
+            binary: None,
+        };
+        format!("; or upgrade them: {}", Request::ChangeRelease(request))
     } else {
         String::new()
     };

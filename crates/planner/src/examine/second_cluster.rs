@@ -1,5 +1,6 @@
 //! Hosts of this cluster that run a second one, and the command that ends it. Pure.
 
+use crate::request::WorkflowRequest;
 use etcdha_inventory::PendingRemovals;
 use etcdha_inventory::etcd::{ClusterView, OtherCluster};
 use etcdha_inventory::matching::is_listed_as;
@@ -81,8 +82,9 @@ pub fn advice(strays: &[Stray], has_quorum: bool) -> Option<Fix> {
     if !has_quorum {
         return Some(Fix::action(format!(
             "On {} now: move etcd's manifest away and restart the kubelet, or stop etcd's unit. \
-             Then start the members that are down; if their data is lost: etcdha recover",
-            names(|_| true).join(", ")
+             Then start the members that are down; if their data is lost: {}",
+            names(|_| true).join(", "),
+            WorkflowRequest::recover(&[])
         )));
     }
     let node = &first.node;
@@ -92,7 +94,7 @@ pub fn advice(strays: &[Stray], has_quorum: bool) -> Option<Fix> {
         // No member can join while another one is down.
         Cause::StartedEmpty if strays.len() > 1 => removal()
             .when(format!("To stop {node} now"))
-            .then("etcdha status"),
+            .then(WorkflowRequest::Status.to_string()),
         Cause::StartedEmpty => {
             let replacement = Request::Replace {
                 old: node.clone(),
@@ -102,7 +104,8 @@ pub fn advice(strays: &[Stray], has_quorum: bool) -> Option<Fix> {
         }
         // A request is about one host, whereas the command takes several.
         Cause::Returned if returned.len() > 1 => {
-            Fix::action(format!("etcdha node clean {}", returned.join(" "))).when("To stop it now")
+            let clean = Request::Clean(RemoveRequest::new(returned[0]));
+            Fix::action(format!("{clean} {}", returned[1..].join(" "))).when("To stop it now")
         }
         Cause::Returned => {
             Fix::request(Request::Clean(RemoveRequest::new(node))).when("To stop it now")

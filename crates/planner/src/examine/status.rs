@@ -1,5 +1,6 @@
 //! `status` and `member list`: the state of the cluster, and what is wrong with it.
 
+use crate::request::WorkflowRequest;
 use std::collections::BTreeMap;
 
 use etcdha_inventory::etcd::{ClusterView, MemberView, Quorum, Rejection};
@@ -196,7 +197,7 @@ impl ClusterStatus {
             return None;
         }
         if self.is_outvoted_by_leftovers() {
-            let fix = Fix::action("etcdha recover rescued.db");
+            let fix = Fix::request(WorkflowRequest::recover(&[]));
             return Some(fix.when("Because the entries without a process leave no majority"));
         }
         let first = down.first()?;
@@ -217,10 +218,10 @@ impl ClusterStatus {
             }
             (true, ..) => Fix::request(Request::Remove(RemoveRequest::new(who))).when(is_lost),
             (false, 1, _) if !first.started => {
-                Fix::action(format!("etcdha recover rescued.db --without {name}"))
+                Fix::request(WorkflowRequest::recover(&["--without", who]))
                     .when(format!("If {name} never starts"))
             }
-            (false, ..) => Fix::action("etcdha recover")
+            (false, ..) => Fix::request(WorkflowRequest::recover(&[]))
                 .when("If the members that are down have lost their data"),
         })
     }

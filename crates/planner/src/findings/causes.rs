@@ -1,8 +1,11 @@
 //! Groups findings under the finding that probably causes them, so that one fault is read as one.
+//!
+//! A table has the links between particular kinds of finding. Beyond those, a fault explains what fails
+//! in the layers above it.
 
 use etcdha_pki::check::Rule;
 
-use super::{Danger, Finding, FindingId};
+use super::{Danger, Finding, FindingId, Layer, Nature};
 
 /// A finding that nothing else explains, and those that it explains.
 #[derive(Debug, PartialEq)]
@@ -20,6 +23,8 @@ enum Link {
     SameSubject,
     /// The cause is critical, which means that it affects the whole cluster.
     IfCritical,
+    /// The effect is more than a notice.
+    IfUrgent,
     Always,
 }
 
@@ -62,7 +67,37 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
         }
         Id::MemberRejectsClient => same_subject(&[Id::MemberFault]),
         Id::MemberFault => same_subject(&[Id::FilesLost]),
-        Id::CertificateRule(Rule::MissingFile | Rule::EmptyFile) => always(Id::FilesLost),
+        // These rules read the same files, and know less about what is wrong with them.
+        Id::CertificateRule(rule)
+            if ![Rule::Expired, Rule::ExpiresSoon, Rule::NotYetValid].contains(&rule) =>
+        {
+            linked(
+                Link::IfUrgent,
+                &[
+                    Id::FilesLost,
+                    Id::FilesDamaged,
+                    Id::NodeNotSetUp,
+                    Id::MemberFault,
+                ],
+            )
+        }
+        Id::LintRule("M024" | "M025") => always(Id::PlainHttp),
+        Id::LintRule("M003") => always(Id::ManifestCopied),
+        Id::LintRule("M016") => always(Id::DataInContainer),
+        Id::LintRule("M068") => always(Id::ForceNewCluster),
+        Id::LintRule("M074") => always(Id::CertificateRule(Rule::Expired)),
+        Id::LintRule("M075") => always(Id::CertificateRule(Rule::ExpiresSoon)),
+        Id::LintRule(_) => linked(
+            Link::IfUrgent,
+            &[
+                Id::FilesLost,
+                Id::FilesDamaged,
+                Id::ManifestInvalid,
+                Id::MemberFault,
+                Id::ComponentExits,
+                Id::ServiceExits,
+            ],
+        ),
         Id::ApiserverDown => [
             same_subject(&POD_FAULTS),
             same_subject(&[Id::HostUnreachable, Id::MemberDown]),
@@ -98,6 +133,7 @@ impl Link {
     fn holds(self, cause: &Finding, effect: &Finding) -> bool {
         match self {
             Self::Always => true,
+            Self::IfUrgent => effect.danger != Danger::Notice,
             Self::IfCritical => cause.danger == Danger::Critical,
             Self::SameSubject => {
                 let pairs = [
@@ -111,19 +147,79 @@ impl Link {
     }
 }
 
-/// Returns the index of the finding at the start of the chain of causes.
-fn root_cause(findings: &[Finding], index: usize) -> usize {
-    let effect = &findings[index];
-    let direct = possible_causes(effect.id)
+/// Returns true if `effect` is in a layer that needs what `cause` says is broken.
+fn depends_on(effect: &Finding, cause: &Finding) -> bool {
+    let (of_cause, of_effect) = (cause.id.nature(), effect.id.nature());
+    let is_below = (cause.layer, of_cause) < (effect.layer, of_effect);
+    // A symptom only explains what lies in a higher layer.
+    let can_explain =
+        of_cause < Nature::Symptom || (of_cause == Nature::Symptom && cause.layer < effect.layer);
+    if !is_below
+        || !can_explain
+        || cause.danger == Danger::Notice
+        || !matches!(of_effect, Nature::Failure | Nature::Symptom)
+    {
+        return false;
+    }
+    match (&cause.node, &effect.node) {
+        (Some(one), Some(other)) if one == other => true,
+        (_, None) => !cause.is_on_worker || effect.layer >= Layer::Endpoint,
+        (None, Some(_)) => cause.danger == Danger::Critical || of_cause == Nature::Damage,
+        // What runs on one master serves the other nodes too, but no service of theirs needs it to start.
+        (Some(_), Some(_)) => {
+            !cause.is_on_worker
+                && match (cause.danger, of_effect) {
+                    (Danger::Critical, Nature::Symptom) => true,
+                    (Danger::Critical, _) | (_, Nature::Symptom) => effect.layer >= Layer::Endpoint,
+                    _ => effect.layer == Layer::Endpoint,
+                }
+        }
+    }
+}
+
+fn direct_cause(findings: &[Finding], effect: &Finding) -> Option<usize> {
+    let by_table = possible_causes(effect.id)
         .into_iter()
         .find_map(|(id, link)| {
             let explains = |cause: &Finding| cause.id == id && link.holds(cause, effect);
             findings.iter().position(explains)
         });
-    direct.map_or(index, |cause| root_cause(findings, cause))
+    by_table.or_else(|| {
+        let causes = findings
+            .iter()
+            .enumerate()
+            .filter(|(_, cause)| depends_on(effect, cause));
+        let nearest = causes.min_by_key(|(_, cause)| {
+            (
+                cause.node != effect.node,
+                cause.id.nature() == Nature::Symptom,
+                cause.layer,
+                cause.id.nature(),
+            )
+        });
+        nearest.map(|(index, _)| index)
+    })
 }
 
-/// Groups the findings. The most dangerous groups come first, and equal ones are ordered by area.
+/// Returns the index of the finding at the start of the chain of causes. If the chain is a circle, that
+/// is the lowest finding in it.
+fn root_cause(findings: &[Finding], index: usize) -> usize {
+    let mut chain = vec![index];
+    let mut last = index;
+    while let Some(cause) = direct_cause(findings, &findings[last]) {
+        if let Some(start) = chain.iter().position(|seen| *seen == cause) {
+            let lowest = chain[start..]
+                .iter()
+                .min_by_key(|it| (findings[**it].id.nature(), findings[**it].layer, **it));
+            return lowest.copied().unwrap_or(cause);
+        }
+        chain.push(cause);
+        last = cause;
+    }
+    last
+}
+
+/// Groups the findings. The most dangerous groups come first, and among equal ones the lowest broken part does.
 pub fn grouped(findings: &[Finding]) -> Vec<Group<'_>> {
     let mut groups: Vec<_> = findings
         .iter()
@@ -145,7 +241,18 @@ pub fn grouped(findings: &[Finding]) -> Vec<Group<'_>> {
         }
     }
     let mut groups: Vec<_> = groups.into_iter().flatten().collect();
-    groups.sort_by_key(|group| (group.danger, group.cause.area()));
+    groups.sort_by_key(|Group { cause, danger, .. }| {
+        let nature = cause.id.nature();
+        let is_broken = nature != Nature::Unrelated && *danger != Danger::Notice;
+        let place = is_broken.then_some((
+            nature == Nature::Symptom,
+            cause.is_on_worker,
+            cause.layer,
+            nature,
+            cause.fix.is_none(),
+        ));
+        (*danger, !is_broken, place, cause.area())
+    });
     groups
 }
 

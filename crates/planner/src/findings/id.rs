@@ -21,6 +21,8 @@ macro_rules! finding_ids {
             CertificateRule(CertificateRule),
             /// A rule of `node check` is violated. The rule's id is the finding's.
             HostRule(HostRule),
+            /// A rule of `lint` is violated. This is the rule's id, and the finding's.
+            LintRule(&'static str),
         }
 
         impl FindingId {
@@ -32,6 +34,7 @@ macro_rules! finding_ids {
                     $(Self::$variant => $text,)+
                     Self::CertificateRule(rule) => rule.id(),
                     Self::HostRule(rule) => rule.id(),
+                    Self::LintRule(id) => id,
                 }
             }
 
@@ -40,6 +43,7 @@ macro_rules! finding_ids {
                     $(Self::$variant => Area::$area,)+
                     Self::CertificateRule(_) => Area::Certificates,
                     Self::HostRule(_) => Area::Hosts,
+                    Self::LintRule(_) => Area::Etcd,
                 }
             }
 
@@ -47,7 +51,7 @@ macro_rules! finding_ids {
             pub fn danger(self) -> Danger {
                 match self {
                     $(Self::$variant => Danger::$danger,)+
-                    Self::CertificateRule(_) | Self::HostRule(_) => Danger::Notice,
+                    Self::CertificateRule(_) | Self::HostRule(_) | Self::LintRule(_) => Danger::Notice,
                 }
             }
         }
@@ -101,6 +105,10 @@ finding_ids! {
     MemberAlarm "member-alarm" Etcd Critical;
     /// A member's host shows why it does not answer.
     MemberFault "member-fault" Etcd Warning;
+    /// A master's member is no longer in the cluster, as after `kubeadm reset`.
+    MemberRemoved "member-removed" Etcd Warning;
+    /// The member list has an entry that has never started, and that the cluster file does not name.
+    MemberNeverStarted "member-never-started" Etcd Warning;
     /// A member does not serve.
     MemberDown "member-down" Etcd Warning;
     /// A member runs, but rejects etcdha's requests.
@@ -128,7 +136,7 @@ finding_ids! {
     /// A database has reached 80 % of its quota.
     QuotaNearlyFull "quota-nearly-full" Etcd Warning;
     /// Members talk to their clients or to each other without TLS, on more than loopback.
-    PlainHttp "plain-http" Etcd Notice;
+    PlainHttp "plain-http" Etcd Warning;
     /// Nothing compacts the history, so the database grows until it reaches its quota.
     NoCompaction "no-compaction" Etcd Notice;
     /// The members have different values for a setting that they should share.
@@ -195,6 +203,10 @@ finding_ids! {
     ComponentExits "component-exits" Kubernetes Warning;
     /// A control plane pod does not run, and has logged no error of its own.
     ComponentNotRunning "component-not-running" Kubernetes Warning;
+    /// A scheduler or a controller manager runs, and fails its own checks.
+    ComponentStuck "component-stuck" Kubernetes Warning;
+    /// A node's request to the server in its kubeconfig fails. This is critical if it does on all nodes.
+    EndpointFails "endpoint-fails" Kubernetes Warning;
     /// An apiserver runs without becoming ready, and logs an error.
     ApiserverLogsError "apiserver-logs-error" Kubernetes Warning;
     /// An apiserver is not ready. This is critical if none is.
@@ -264,12 +276,26 @@ finding_ids! {
     NodeNotInFile "node-not-in-file" Kubernetes Notice;
     /// A worker has joined the cluster and has no Node, as after the restore of an earlier snapshot.
     WorkerWithoutNode "worker-without-node" Kubernetes Warning;
-    /// The Node of a worker is not ready.
-    WorkerNotReady "worker-not-ready" Kubernetes Notice;
+    /// The Node of a worker is not ready. `status` only notes this.
+    WorkerNotReady "worker-not-ready" Kubernetes Warning;
     /// Something about the control plane could not be checked.
     KubernetesNotChecked "kubernetes-not-checked" Kubernetes Notice;
-    /// etcdha can't log in to a host. For a worker, this is only a notice.
+    /// etcdha can't log in to a host. For a worker whose Node is ready, this is only a notice.
     HostUnreachable "host-unreachable" Hosts Warning;
+    /// A file that a program needs is missing, damaged, closed to its user, or another cluster's.
+    FilesDamaged "files-damaged" Hosts Warning;
+    /// A service that the cluster needs is stopped.
+    ServiceStopped "service-stopped" Hosts Warning;
+    /// Such a service exits with an error.
+    ServiceExits "service-exits" Hosts Warning;
+    /// Such a service would not start after a reboot.
+    ServiceDisabled "service-disabled" Hosts Warning;
+    /// A signal has suspended a program of the cluster.
+    ProgramFrozen "program-frozen" Hosts Warning;
+    /// The disk that etcd or the kubelet writes to is full.
+    DiskFull "disk-full" Hosts Warning;
+    /// A node of the cluster has been reset or installed again.
+    NodeNotSetUp "node-not-set-up" Hosts Warning;
     /// A host could not be checked.
     HostsNotChecked "hosts-not-checked" Hosts Notice;
     /// No host has a snapshot schedule.
@@ -304,6 +330,7 @@ impl FindingId {
         let hosts = HostRule::ALL.iter().copied();
         own.chain(certificates.map(Self::CertificateRule))
             .chain(hosts.map(Self::HostRule))
+            .chain(etcdha_manifest::lint::all_rules().map(|rule| Self::LintRule(rule.id)))
     }
 
     /// Renders the Markdown page that lists the ids.
@@ -311,9 +338,9 @@ impl FindingId {
         let mut page = "# Findings
 
 Every finding of [`etcdha doctor`](../guides/monitoring.md) has one of these ids, or the id of a
-rule of [`certs check`](certificate-rules.md) or [`node check`](node-rules.md). `doctor --ignore ID`
-accepts a finding. The danger below is the usual one; it is higher where a fault stops the whole
-cluster.
+rule of [`certs check`](certificate-rules.md), [`node check`](node-rules.md) or
+[`lint`](lint-rules.md). `doctor --ignore ID` accepts a finding. The danger below is the usual one;
+it is higher where a fault stops the whole cluster.
 
 | Id | Area | Danger | Found |
 |---|---|---|---|

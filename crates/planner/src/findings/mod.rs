@@ -5,8 +5,10 @@
 
 mod causes;
 mod id;
+mod layers;
 pub mod v2_keys;
 
+use crate::request::WorkflowRequest;
 use std::fmt;
 
 use etcdha_model::without_private_keys;
@@ -15,6 +17,7 @@ use crate::{Command, Request};
 
 pub use causes::{Group, grouped};
 pub use id::{FindingId, UnknownFindingId};
+pub use layers::{Layer, Nature};
 
 /// One thing that is wrong, or that could not be checked.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,6 +32,10 @@ pub struct Finding {
     pub node: Option<String>,
     /// The program of the control plane that it is about, if it is about one.
     pub program: Option<String>,
+    /// This is the id's usual layer, unless the finding is about a program of another one.
+    pub layer: Layer,
+    /// True if its node is a worker, on which the control plane does not depend.
+    pub is_on_worker: bool,
 }
 
 /// The advice of a finding.
@@ -37,11 +44,15 @@ pub struct Fix {
     /// A clause that says when or where the action applies, such as "if it does not start".
     pub condition: Option<String>,
     /// Further clauses, which say what the guards of the command require in this cluster.
-    pub obstacles: Vec<&'static str>,
-    /// What the operator has to do first, or a command that has no [`Request`].
+    pub obstacles: Vec<String>,
+    /// What a person has to do first.
     pub action: Option<String>,
     /// The command that completes the fix.
     pub command: Option<Command>,
+    /// A second command that has to follow the first.
+    pub next: Option<Command>,
+    /// What a person can do instead.
+    pub alternative: Option<String>,
     /// What is left to do after the command.
     pub afterwards: Option<String>,
 }
@@ -49,7 +60,8 @@ pub struct Fix {
 impl Fix {
     fn conditions(&self) -> Vec<&str> {
         let own = self.condition.as_deref().into_iter();
-        own.chain(self.obstacles.iter().copied()).collect()
+        own.chain(self.obstacles.iter().map(String::as_str))
+            .collect()
     }
 
     #[must_use]
@@ -71,14 +83,52 @@ impl Fix {
         }
     }
 
-    pub(crate) fn request(request: Request) -> Self {
+    pub(crate) fn request(request: impl Into<Request>) -> Self {
         Self {
-            command: Some(Command {
-                request,
-                allow_quorum_risk: false,
-            }),
+            command: Some(request.into().into()),
             ..Self::default()
         }
+    }
+
+    #[must_use]
+    pub(crate) fn after(mut self, action: impl Into<String>) -> Self {
+        self.action = Some(action.into());
+        self
+    }
+
+    #[must_use]
+    pub(crate) fn followed_by(mut self, request: impl Into<Request>) -> Self {
+        self.next = Some(request.into().into());
+        self
+    }
+
+    #[must_use]
+    pub(crate) fn or_else(mut self, alternative: impl Into<String>) -> Self {
+        self.alternative = Some(alternative.into());
+        self
+    }
+
+    pub fn commands(&self) -> impl Iterator<Item = &Command> {
+        self.command.iter().chain(&self.next)
+    }
+}
+
+/// A text is an action for a person.
+impl From<String> for Fix {
+    fn from(action: String) -> Self {
+        Self::action(action)
+    }
+}
+
+impl From<&str> for Fix {
+    fn from(action: &str) -> Self {
+        Self::action(action)
+    }
+}
+
+impl From<WorkflowRequest> for Fix {
+    fn from(request: WorkflowRequest) -> Self {
+        Self::request(request)
     }
 }
 
@@ -92,6 +142,8 @@ impl Finding {
             fix: None,
             node: None,
             program: None,
+            layer: id.layer(),
+            is_on_worker: false,
         }
     }
 
@@ -104,6 +156,7 @@ impl Finding {
     #[must_use]
     pub fn about(mut self, program: &str) -> Self {
         self.program = Some(program.to_owned());
+        self.layer = Layer::of_program(program);
         self
     }
 
@@ -123,9 +176,21 @@ impl Finding {
         self
     }
 
+    #[must_use]
+    pub(crate) fn with_advice(mut self, fix: Fix) -> Self {
+        self.fix = Some(fix);
+        self
+    }
+
+    #[must_use]
+    pub(crate) fn in_layer(mut self, layer: Layer) -> Self {
+        self.layer = layer;
+        self
+    }
+
     /// Advises a request, after the action that the finding may have already.
     #[must_use]
-    pub(crate) fn with_request(mut self, request: Request) -> Self {
+    pub(crate) fn with_request(mut self, request: impl Into<Request>) -> Self {
         self.fix.get_or_insert_default().command = Fix::request(request).command;
         self
     }
@@ -176,9 +241,15 @@ impl fmt::Display for Fix {
             (None, Some(command)) => command.fmt(f)?,
             (None, None) => {}
         }
-        self.afterwards
+        if let Some(next) = &self.next {
+            write!(f, ", then: {next}")?;
+        }
+        if let Some(action) = &self.afterwards {
+            write!(f, ", then {action}")?;
+        }
+        self.alternative
             .iter()
-            .try_for_each(|action| write!(f, ", then {action}"))
+            .try_for_each(|remark| write!(f, "; {remark}"))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Checks the data that members are going to start on.
 
+use crate::request::WorkflowRequest;
 use std::path::Path;
 
 use etcdha_formats::snapshot::StoredCluster;
@@ -27,7 +28,10 @@ pub fn ensure_one_cluster<'a>(
         return Ok(());
     };
     let what = format!("the data on {first} and on {other} belongs to different clusters");
-    let fix = format!("{remedy}; etcdha status shows which cluster the others belong to");
+    let fix = format!(
+        "{remedy}; {} shows which cluster the others belong to",
+        WorkflowRequest::Status
+    );
     Err(Refusal::new(RefusalId::TwoClusters, what, fix))
 }
 

@@ -6,12 +6,14 @@
 //!
 //! Invariant: a host that can't be reached may have the newest data, so it never counts as empty.
 
+use crate::Request;
+use crate::request::{Backup, WorkflowRequest};
 use std::path::PathBuf;
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::remains::{FoundData, MemberData, StartFiles};
-use etcdha_model::{ClusterSpec, NodeName, Refusal, Topology, shell_word};
+use etcdha_model::{ClusterSpec, NodeName, Refusal, Topology};
 
 use super::data;
 use super::hosts::{Hosts, Member};
@@ -207,21 +209,29 @@ fn use_data(member: Member<'_>, found: &FoundData, member_dir: PathBuf) -> Repai
 impl Repair {
     /// Returns what the operator has to do for this repair, unless that is nothing.
     pub fn advice(&self, spec: &ClusterSpec) -> Option<Fix> {
-        let restore = restore_command(spec);
+        let backup = Backup::of(spec);
+        let restore = WorkflowRequest::restore(backup.clone(), &[]);
+        let recover = WorkflowRequest::recover;
         Some(match self {
             Self::Nothing => return None,
-            Self::PutFilesBack => Fix::action(format!("{restore} --files-only")),
+            Self::PutFilesBack => Fix::request(WorkflowRequest::RestoreFiles(Some(backup))),
             Self::Replace(names) => {
-                let commands = names
-                    .iter()
-                    .map(|name| format!("etcdha member replace {name}"));
+                let commands = names.iter().map(|name| {
+                    Request::Replace {
+                        old: name.clone(),
+                        new: name.clone(),
+                    }
+                    .to_string()
+                });
                 Fix::action(Vec::from_iter(commands).join(" and "))
             }
-            Self::Start(names) if names.is_empty() => Fix::action("etcdha recover rescued.db")
-                .when("if no majority of the members comes back"),
+            Self::Start(names) if names.is_empty() => {
+                Fix::request(recover(&[])).when("if no majority of the members comes back")
+            }
             Self::Start(names) => Fix::action(format!(
-                "start etcd on {}; if it does not start: etcdha recover rescued.db",
-                listed(names, ", ")
+                "start etcd on {}; if it does not start: {}",
+                listed(names, ", "),
+                recover(&[])
             )),
             Self::UseMovedData {
                 node,
@@ -241,59 +251,44 @@ impl Repair {
                     ))
                     .when("unless you have replaced that data on purpose")
                 } else {
-                    Fix::action(format!("on {node}, stop etcd and {swap}, then: {restore}"))
+                    Fix::request(restore).after(format!("on {node}, stop etcd and {swap}"))
                 }
             }
             Self::SetEmptyStartAside(name) => {
-                let command = format!("etcdha recover rescued.db --started-empty {name}");
-                Fix::action(command).when(format!("if {name} has started on an empty disk"))
+                Fix::request(recover(&["--started-empty", name.as_str()]))
+                    .when(format!("if {name} has started on an empty disk"))
             }
             Self::Recover { without } => {
-                let mut command = "etcdha recover rescued.db".to_owned();
-                if !without.is_empty() {
-                    command += &format!(" --without {}", listed(without, ","));
-                }
-                Fix::action(command).when("if no majority of the members comes back")
+                let names = listed(without, ",");
+                let flags = ["--without", &names];
+                Fix::request(recover(if without.is_empty() { &[] } else { &flags }))
+                    .when("if no majority of the members comes back")
             }
-            Self::RebuildFromDisks { .. } => Fix::action(format!(
-                "save what is on the disks: etcdha recover rescued.db --save-only; move the members' \
-                 data directories away, and run kubeadm reset on each master that is set up; then: \
-                 etcdha restore rescued.db --files-from {} --identity FILE",
-                backup_location(spec)
-            )),
+            Self::RebuildFromDisks { .. } => {
+                let files = backup.location.as_deref().unwrap_or("BACKUP");
+                let flags = ["--files-from", files, "--identity", "FILE"];
+                Fix::request(WorkflowRequest::restore(Backup::in_file("rescued.db"), &flags)).after(format!(
+                    "save what is on the disks: {}; move the members' data directories away, and run \
+                     kubeadm reset on each master that is set up",
+                    recover(&["--save-only"])
+                ))
+            }
             Self::ReachHosts(names) => {
                 let remaining = spec.etcd_members().any(|it| !names.contains(&it.name));
                 let (names, commas) = (listed(names, ", "), listed(names, ","));
-                let flag = if remaining {
-                    format!("--without {commas}")
+                let flags = if remaining {
+                    ["--without", &commas]
                 } else {
-                    "--member NAME=ADDRESS".to_owned()
+                    ["--member", "NAME=ADDRESS"]
                 };
-                Fix::action(format!("{restore} {flag}"))
+                Fix::request(WorkflowRequest::restore(backup, &flags))
                     .when(format!("if {names} can't be brought back"))
             }
-            Self::UseBackup => Fix::action(restore),
+            Self::UseBackup => Fix::request(restore),
         })
     }
 }
 
 pub(crate) fn listed(names: &[NodeName], separator: &str) -> String {
     Vec::from_iter(names.iter().map(NodeName::as_str)).join(separator)
-}
-
-fn backup_location(spec: &ClusterSpec) -> String {
-    let declared = spec.backup.as_ref().map(|backup| backup.location.join(""));
-    declared.map_or("BACKUP".to_owned(), |location| {
-        shell_word(location.to_string())
-    })
-}
-
-/// Returns the command that restores the backup which the cluster file declares.
-pub fn restore_command(spec: &ClusterSpec) -> String {
-    let is_plain = spec
-        .backup
-        .as_ref()
-        .is_some_and(|backup| backup.recipients.is_empty());
-    let identity = if is_plain { "" } else { " --identity FILE" };
-    format!("etcdha restore {}{identity}", backup_location(spec))
 }

@@ -1,5 +1,6 @@
 //! Decides which hosts have lost files but not their data, so that those files can be put back.
 
+use crate::request::{Backup, WorkflowRequest};
 use etcdha_inventory::host_files::MEMBER_FILES;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -306,13 +307,20 @@ impl Losses {
     pub fn ensure_repairable(&self, is_restoring_data: bool) -> Result<(), Refusal> {
         if is_restoring_data || self.has_manifests_aside() {
             let what = "a restore of the data is unfinished";
-            let fix = "finish it: etcdha resume; or take it back: etcdha undo";
+            let fix = format!(
+                "finish it: {}; or take it back: {}",
+                WorkflowRequest::Resume,
+                WorkflowRequest::Undo
+            );
             return Err(Refusal::new(RefusalId::UnfinishedRun, what, fix));
         }
         if self.masters.is_empty() && !self.members.iter().any(|it| it.has_data) {
             let what = "etcdha can reach and control no master or member that has its data";
-            let fix = "if all masters are lost: etcdha restore BACKUP --identity FILE; otherwise \
-                       etcdha doctor says what is wrong";
+            let fix = format!(
+                "if all masters are lost: {}; otherwise {} says what is wrong",
+                WorkflowRequest::restore(Backup::with_files(), &[]),
+                WorkflowRequest::Doctor
+            );
             return Err(Refusal::new(RefusalId::HostUnexpected, what, fix));
         }
         self.ensure_one_cluster()

@@ -4,6 +4,7 @@ mod apiservers;
 mod certificates;
 mod members;
 mod nodes;
+mod workflows;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -18,6 +19,7 @@ pub use members::{
     AddRequest, ExistingMembers, KubeletRedirect, RemoveRequest, RestartInApply, UpdateRequest,
 };
 pub use nodes::{Addon, Inputs, NodesRequest};
+pub use workflows::{Backup, WorkflowRequest};
 
 /// A change of the cluster. An empty list of names stands for all members.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,6 +54,22 @@ pub enum Request {
     },
     Repoint(RepointRequest),
     Certificates(CertificateRequest),
+    Repair(RepairRequest),
+    Workflow(WorkflowRequest),
+}
+
+/// The parameters of `node repair`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RepairRequest {
+    pub names: Vec<NodeName>,
+    /// True if damaged files of the control plane are removed, so that `restore` can put them back.
+    pub set_aside: bool,
+}
+
+impl From<WorkflowRequest> for Request {
+    fn from(request: WorkflowRequest) -> Self {
+        Self::Workflow(request)
+    }
 }
 
 /// One command's request, together with the cluster file and the options that all commands have. It
@@ -211,6 +229,13 @@ impl Command {
 }
 
 impl Request {
+    pub(crate) fn repair_of(name: &NodeName) -> Self {
+        Self::Repair(RepairRequest {
+            names: vec![name.clone()],
+            set_aside: false,
+        })
+    }
+
     fn arguments(&self) -> Vec<String> {
         let with_names = |command: &str, names: &[NodeName]| {
             let words = command.split(' ').map(str::to_owned);
@@ -234,6 +259,12 @@ impl Request {
             }
             Self::Certificates(request) => with_names(&request.command_line(), &[]),
             Self::Disarm => with_names("etcd disarm", &[]),
+            Self::Repair(RepairRequest {
+                names,
+                set_aside: true,
+            }) => with_names("node repair --set-aside", names),
+            Self::Repair(RepairRequest { names, .. }) => with_names("node repair", names),
+            Self::Workflow(request) => request.arguments(),
             Self::MoveLeader { to } => {
                 let mut words: Vec<String> = with_names("member move-leader", &[]);
                 words.extend(to.clone());
@@ -301,6 +332,21 @@ impl ReleaseRequest {
         } else {
             "upgrade"
         }
+    }
+}
+
+impl From<Request> for Command {
+    fn from(request: Request) -> Self {
+        Self {
+            request,
+            allow_quorum_risk: false,
+        }
+    }
+}
+
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Command::from(self.clone()).fmt(f)
     }
 }
 

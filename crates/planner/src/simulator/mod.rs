@@ -205,7 +205,10 @@ impl Simulator {
             | Action::VerifyServed(_)
             | Action::VerifyTrust(_) => {}
             // What these change is not simulated, so a phase that depends on it has to read the hosts.
-            Action::PlaceCertificates(_)
+            Action::ResumeProgram(_)
+            | Action::ReviveService(_)
+            | Action::BootstrapKubelet(_)
+            | Action::PlaceCertificates(_)
             | Action::MakeRequests(_)
             | Action::SignRequest(_)
             | Action::WriteCrl(_)

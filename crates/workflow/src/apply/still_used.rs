@@ -1,9 +1,10 @@
 //! Finds the masters through which the nodes reach the API.
 
+use crate::hosts::shared_address::is_only_holder;
 use std::net::IpAddr;
 
 use etcdha_host::files::FileError;
-use etcdha_host::{parallel_map, probe};
+use etcdha_host::parallel_map;
 use etcdha_inventory::nodes::{ClusterNodes, NodeChecks, NodeFacts, Resolved};
 use etcdha_model::MemberSpec;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
@@ -11,9 +12,6 @@ use etcdha_planner::commands::apply::still_used::{Servers, servers_of};
 
 use crate::Cluster;
 use crate::apply::resolve::resolve;
-
-/// Programs that move an address to another host when its holder goes.
-const ADDRESS_MOVERS: [&str; 2] = ["keepalived", "kube-vip"];
 
 /// Adds how the nodes find their servers if a master leaves, and who holds the endpoint's address if
 /// one leaves or joins.
@@ -67,21 +65,11 @@ fn held_address(
     });
     addresses.sort();
     addresses.dedup();
-    'addresses: for address in addresses {
-        if !probe::can_listen(&spec.host(master), address)? {
-            continue;
+    let masters = Vec::from_iter(facts.masters().map(|it| spec.node(&it.member)));
+    for address in addresses {
+        if is_only_holder(&spec.node(master), &masters, address)? {
+            return Ok(Some(address));
         }
-        for other in facts.masters().filter(|other| other.member != *master) {
-            let node = spec.node(&other.member);
-            let mut may_take_it = probe::can_listen(&node.host, address)?;
-            for program in ADDRESS_MOVERS {
-                may_take_it |= node.runs(program)?;
-            }
-            if may_take_it {
-                continue 'addresses;
-            }
-        }
-        return Ok(Some(address));
     }
     Ok(None)
 }

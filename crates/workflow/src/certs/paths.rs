@@ -91,7 +91,7 @@ pub(crate) fn unreadable_by_etcd(
         return Ok(Vec::new());
     }
     let user = &service_user(cluster, &node)?;
-    let Some((_, reader)) = reader(&node, user)? else {
+    let Some((_, reader)) = reader_of(&node, user)? else {
         return Ok(Vec::new());
     };
     let pairs = [CertificateKind::Server, CertificateKind::Peer].map(|kind| {
@@ -123,7 +123,7 @@ pub(crate) fn service_access(
         return Ok(None);
     }
     let node = cluster.node(member);
-    let found = reader(&node, &service_user(cluster, &node)?)?;
+    let found = reader_of(&node, &service_user(cluster, &node)?)?;
     let Some((account, reader)) = found.filter(|(account, _)| account.uid != 0) else {
         return Ok(None);
     };
@@ -161,7 +161,7 @@ fn service_user(cluster: &Cluster, node: &Node) -> Result<String, FileError> {
 }
 
 /// Returns the user with all its groups, or `None` if the host has no such user.
-fn reader(node: &Node, user: &str) -> Result<Option<(Account, Reader)>, FileError> {
+pub(crate) fn reader_of(node: &Node, user: &str) -> Result<Option<(Account, Reader)>, FileError> {
     let Some(account) = node.account(user)? else {
         return Ok(None);
     };

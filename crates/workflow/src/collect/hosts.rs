@@ -230,7 +230,13 @@ impl Collector<'_> {
     }
 
     fn diagnoses(&self, inventory: &Inventory) -> bool {
-        self.wants(Part::Diagnoses) && !inventory.has_unfinished_run()
+        // The cause of a failed run is what `doctor` is asked for.
+        let is_expected = if self.wants(Part::Health) {
+            inventory.is_held_by_run()
+        } else {
+            inventory.has_unfinished_run()
+        };
+        self.wants(Part::Diagnoses) && !is_expected
     }
 
     /// Applies the rules of `node check` to every host that is not known to be the wrong one.
@@ -258,7 +264,7 @@ impl Collector<'_> {
     }
 }
 
-fn access(spec: &Cluster, member: &MemberSpec) -> Access {
+pub(super) fn access(spec: &Cluster, member: &MemberSpec) -> Access {
     let host = spec.host(member);
     if let Some(error) = host.login_error() {
         return Access::LoginFailed {

@@ -10,6 +10,7 @@ mod apiservers;
 mod certificates;
 pub(crate) mod control_plane;
 mod etcd;
+mod health;
 mod hosts;
 mod installed;
 pub(crate) mod joining;
@@ -177,7 +178,10 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
     let kubeconfigs = collector.read_own_kubeconfigs();
     let collector = &collector;
     let etcd_error = thread::scope(|scope| {
-        // These two take the longest, and neither round depends on them.
+        // These take the longest, and neither round depends on them.
+        let is_held = inventory.is_held_by_run();
+        let health = scope.spawn(move || collector.health(is_held));
+        let lint = scope.spawn(move || collector.lint(is_held));
         let certificates = scope.spawn(|| collector.certificates());
         let host_check = scope.spawn(|| collector.host_check());
         let etcd_error = collector.first_round(&mut inventory);
@@ -186,6 +190,10 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
         let (certificates, files) = join(certificates);
         inventory.certificates = certificates;
         inventory.host_check = join(host_check);
+        inventory.lint = join(lint);
+        for (host, health) in inventory.hosts.iter_mut().zip(join(health)) {
+            host.health = health;
+        }
         inventory.operator = collector.operator(&inventory, &kubeconfigs, &files);
         etcd_error
     });

@@ -102,6 +102,7 @@ impl<'a> Collector<'a> {
                     .map(|found| UnfinishedRun {
                         description: found.to_string(),
                         is_running: found.is_running,
+                        allows_repairs: found.allows_repairs(),
                     });
             Fact::Known(Runs {
                 unfinished,

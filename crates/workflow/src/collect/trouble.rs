@@ -80,6 +80,15 @@ fn observe(
             trouble.lost_address.get_or_insert(address);
         }
     }
+    for url in setup.urls("initial-advertise-peer-urls") {
+        if let Host::Dns(name) = &url.host
+            && let Some(address) = probe::resolve(&node.host, &url.host)?
+            && address != member.address
+            && !probe::can_listen(&node.host, address)?
+        {
+            trouble.outdated_name = Some((name.clone(), address));
+        }
+    }
     if systemd::is_controllable(&node.host)? {
         let starter = setup.unit.as_deref().unwrap_or("kubelet");
         trouble.is_stopped = systemd::is_stopped(&node.host, starter)?;

@@ -20,7 +20,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::hosts::files::{environment_of, removal};
 
 /// The client certificate that the kubelet of a node which has joined renews by itself.
-pub(crate) const KUBELET_CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";
+pub(crate) const KUBELET_CERTIFICATE: &str = etcdha_plan::BootstrapKubelet::CERTIFICATE;
 
 /// A certificate from the controller manager is valid from this long before it was signed
 /// (`Backdate` in Kubernetes' `pkg/controller/certificates/signer/signer.go`).

@@ -42,6 +42,7 @@ impl Run {
             return Err(RunError::Unfinished(unfinished));
         }
         let copies = store::copies(&self.hosts(), &plan);
+        let is_repair = self.is_repair(&plan);
         let directory = std::env::current_dir().unwrap_or_default();
         let arguments = self.invocation.arguments.clone();
         let mut receipt = Receipt::new(plan, arguments, directory, Timestamp::now());
@@ -49,6 +50,7 @@ impl Run {
             targets: targets.unwrap_or_else(|| self.named_members()),
             ..self.invocation.request.clone()
         });
+        receipt.is_repair = is_repair;
         scope.record_in(&mut receipt);
         locked(&self.baseline).ignore(receipt.file_name());
         let journal = Journal::begin(receipt, &self.receipts(), copies);

@@ -9,6 +9,7 @@ pub mod phases;
 mod scope;
 mod unfinished;
 
+use etcdha_planner::commands::repair;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, Once, OnceLock};
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub struct Invocation {
     pub resumed: Option<Receipt>,
     /// The value of `--timeout`; zero for a command that has no such flag.
     pub timeout: Duration,
+    /// True for a repair. An unfinished run does not block it, unless that has stopped programs on purpose.
+    pub is_repair: bool,
 }
 
 /// The state of one command.
@@ -223,7 +226,19 @@ impl Run {
         scope
             .cluster_record()
             .filter(|_| store::concerns_hosts(plan))?;
-        self.unfinished().filter(|it| !self.continues(&it.receipt))
+        let is_repair = self.is_repair(plan);
+        let blocks =
+            |it: &&Unfinished| !(self.continues(&it.receipt) || is_repair && it.allows_repairs());
+        self.unfinished().filter(blocks)
+    }
+
+    /// Returns true if this plan is applied beside an unfinished run, which stays unfinished.
+    fn is_repair(&self, plan: &Plan) -> bool {
+        let is_beside_another = || {
+            self.unfinished()
+                .is_some_and(|it| !self.continues(&it.receipt))
+        };
+        plan.command == repair::COMMAND || (self.invocation.is_repair && is_beside_another())
     }
 
     /// True if this command does what the run of a receipt set out to do.

@@ -1,5 +1,6 @@
 //! Finds the run that has left a cluster between two states, whoever started it and from where.
 
+use etcdha_plan::Action;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -55,7 +56,10 @@ pub(super) fn find(
     let mut newest = copies.into_values().rev().filter_map(latest_version);
     let (receipt, path) = newest.find(|(receipt, _)| {
         let has_effect = receipt.result == Some(RunResult::Done) || !receipt.in_effect().is_empty();
-        has_effect && concerns_hosts(&receipt.plan) && owner(receipt, cluster) == Owner::This
+        has_effect
+            && !receipt.is_repair
+            && concerns_hosts(&receipt.plan)
+            && owner(receipt, cluster) == Owner::This
     })?;
     receipt.can_resume().then_some((path, receipt))
 }
@@ -82,11 +86,30 @@ pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Rece
     let is_way_back = request.command == "downgrade" && needs_snapshot(&receipt.plan);
     // A database that is too large even without its history needs a higher quota first.
     let is_for_space = request.command == "member restart" && earlier.has_option("nospace");
-    let is_way_out = is_way_out || is_way_back || is_for_space;
+    // `apply` can't finish a master whose member somebody has left as a learner.
+    let is_for_join = request.command == "member promote" && earlier.command == APPLY;
+    let is_way_out = is_way_out || is_way_back || is_for_space || is_for_join;
     (is_same_plan || is_way_out || earlier.command == request.command) && is_same_target
 }
 
 impl Unfinished {
+    /// Returns false if it may have stopped a member or a pod on purpose, so that starting one could
+    /// bring back data that it was about to replace.
+    pub fn allows_repairs(&self) -> bool {
+        let steps = self.receipt.plan.steps.iter().zip(&self.receipt.steps);
+        let mut begun = steps.filter(|(_, record)| record.state.has_begun());
+        !begun.any(|(step, _)| match &step.action {
+            Action::SetService(service) => !service.runs && service.unit != "kubelet",
+            Action::StopPod(_)
+            | Action::StopService(_)
+            | Action::SwapData(_)
+            | Action::RetireMember(_)
+            | Action::KubeadmInit(_)
+            | Action::KubeadmReset(_) => true,
+            _ => false,
+        })
+    }
+
     /// Writes its result into every copy of the receipt. One is enough for all who reach it.
     pub(super) fn close(
         &self,

@@ -332,6 +332,7 @@ fn local_member_only(file_set: &FileSet<'_>, sink: &mut Sink) {
             && is_loopback(&server.host)
             && server.scheme == Scheme::Https
         {
+            let size = size.max(members.len());
             let message = format!("only the local member is used, of {size}");
             let fix = "fine behind a load balancer; otherwise: etcdha etcd repoint";
             sink.report_in(apiserver.index, apiserver.at(SERVERS), message, fix);

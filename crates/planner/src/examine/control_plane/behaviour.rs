@@ -3,6 +3,8 @@
 //! Invariant: only a definite failure is a weakness. A probe without a result makes the answer "not
 //! proven".
 
+use crate::findings::Fix;
+use crate::request::WorkflowRequest;
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::control_plane::{
@@ -326,8 +328,10 @@ fn dns(masters: &[Master], behaviour: &Behaviour, status: &mut ControlPlaneStatu
         status.add_weakness(
             FindingId::ClusterDns,
             format!("all ready pods of cluster DNS are on {master}"),
-            "etcdha apply; if they stay there, no other node can run one: kubectl -n kube-system \
+            Fix::request(WorkflowRequest::Apply).or_else(
+                "if they stay there, no other node can run one: kubectl -n kube-system \
              describe pods -l k8s-app=kube-dns",
+            ),
         );
     }
 }

@@ -11,8 +11,10 @@ use super::behaviour;
 use super::route::Route;
 use crate::Request;
 use crate::examine::status::{ClusterStatus, MemberRole};
-use crate::findings::{Danger, Finding, FindingId};
-use crate::request::{CertificateRequest, RepointRequest, ServerSelection};
+use crate::findings::{Danger, Finding, FindingId, Fix};
+use crate::request::{
+    AddRequest, CertificateRequest, RepointRequest, ServerSelection, WorkflowRequest,
+};
 
 /// Whether the control plane outlives any one master.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,9 +40,9 @@ impl ControlPlaneStatus {
         (!is_sound || self.unchecked.is_empty()).then_some(is_sound)
     }
 
-    pub(super) fn add_weakness(&mut self, id: FindingId, message: String, fix: impl Into<String>) {
+    pub(super) fn add_weakness(&mut self, id: FindingId, message: String, fix: impl Into<Fix>) {
         self.weaknesses
-            .push(Finding::new(id, message).with_fix(fix));
+            .push(Finding::new(id, message).with_advice(fix.into()));
     }
 
     /// Records a probe that had no result.
@@ -89,8 +91,10 @@ pub fn evaluate(
             FindingId::SingleApiserver,
             message,
             match spec.topology {
-                Topology::Stacked => "add masters to the cluster file, then: etcdha apply",
-                Topology::External => "add control plane nodes with kubeadm",
+                Topology::Stacked => {
+                    Fix::request(WorkflowRequest::Apply).after("add masters to the cluster file")
+                }
+                Topology::External => Fix::action("add control plane nodes with kubeadm"),
             },
         );
         evaluation.note_undeclared_nodes();
@@ -102,6 +106,7 @@ pub fn evaluate(
         }
         evaluation.quorum(etcd);
         evaluation.apiservers();
+        evaluation.endpoint_address();
         let shared = evaluation.clients();
         evaluation.certificates(&shared);
         behaviour::judge(facts, &mut evaluation.status);
@@ -110,7 +115,7 @@ pub fn evaluate(
 }
 
 impl Evaluation<'_> {
-    fn add(&mut self, id: FindingId, message: String, fix: impl Into<String>) {
+    fn add(&mut self, id: FindingId, message: String, fix: impl Into<Fix>) {
         self.status.add_weakness(id, message, fix);
     }
 
@@ -124,16 +129,21 @@ impl Evaluation<'_> {
             .collect();
         for name in &self.facts.unready_workers {
             let message = format!("the Node of {name} is NotReady");
-            status
-                .notes
-                .push(Finding::new(FindingId::WorkerNotReady, message));
+            status.notes.push(
+                Finding::new(FindingId::WorkerNotReady, message)
+                    .on(name.as_str())
+                    .with_fix_if(format!("to see why, on {name}"), "journalctl -u kubelet"),
+            );
         }
         for name in &self.facts.workers_without_node {
             let message =
                 format!("{name} has joined the cluster but has no Node, so it runs no pod");
             let finding = Finding::new(FindingId::WorkerWithoutNode, message);
-            let fix = format!("on {name}: systemctl restart kubelet");
-            status.problems.push(finding.with_fix(fix));
+            status.problems.push(
+                finding
+                    .on(name.as_str())
+                    .with_request(Request::repair_of(name)),
+            );
         }
         // A cluster may depend on one master by choice. With such an endpoint it is meant not to.
         let is_weak = status.masters.len() > 1 && !status.weaknesses.is_empty();
@@ -195,7 +205,9 @@ impl Evaluation<'_> {
                 units.join(" and ")
             );
             let finding = Finding::new(FindingId::ProxyStopped, message);
-            self.status.problems.push(finding.with_fix("etcdha apply"));
+            self.status
+                .problems
+                .push(finding.with_request(WorkflowRequest::Apply));
         }
     }
 
@@ -237,11 +249,25 @@ impl Evaluation<'_> {
                 .iter()
                 .any(|row| row.unhealthy_reason.is_some())
             {
-                "bring back or replace the members that are down"
+                Fix::action("bring back or replace the members that are down")
             } else {
-                "list three members in the cluster file, then: etcdha member add"
+                Fix::request(Request::Add(AddRequest::new(Vec::new())))
+                    .after("list three members in the cluster file")
             };
             self.add(FindingId::EtcdQuorum, message, fix);
+        }
+    }
+
+    fn endpoint_address(&mut self) {
+        if let Some((name, address)) = &self.facts.only_holder {
+            let message = format!(
+                "only {name} has the endpoint's address {address}, so the nodes would lose the API with {name}"
+            );
+            self.add(
+                FindingId::NoEndpoint,
+                message,
+                "run keepalived or kube-vip on the other masters too",
+            );
         }
     }
 
@@ -261,7 +287,11 @@ impl Evaluation<'_> {
             };
             if others().next().is_none() {
                 let message = format!("only the apiserver of {name} is ready");
-                self.add(FindingId::SingleApiserver, message, "repair the others");
+                self.add(
+                    FindingId::SingleApiserver,
+                    message,
+                    Fix::action("repair the others"),
+                );
             } else if !others().any(is_independent) {
                 let message = format!("the other apiservers use only the etcd on {name}");
                 let repoint = RepointRequest::new(ServerSelection::of(self.spec.topology));
@@ -273,7 +303,11 @@ impl Evaluation<'_> {
         }
         if masters.iter().all(|master| !master.is_ready) {
             let message = "no apiserver is ready".to_owned();
-            self.add(FindingId::SingleApiserver, message, "repair them");
+            self.add(
+                FindingId::SingleApiserver,
+                message,
+                Fix::action("repair them"),
+            );
         }
     }
 
@@ -324,10 +358,10 @@ impl Evaluation<'_> {
         if self.endpoint.is_none() && (lacks_endpoint || names_master) {
             let message = "the cluster has no endpoint that outlives a master".to_owned();
             let fix = match self.spec.topology {
-                Topology::Stacked => "etcdha apply",
-                Topology::External => {
-                    "set apiserver.controlPlaneEndpoint and frontend.vip in the cluster file"
-                }
+                Topology::Stacked => WorkflowRequest::Apply.into(),
+                Topology::External => Fix::action(
+                    "set apiserver.controlPlaneEndpoint and frontend.vip in the cluster file",
+                ),
             };
             self.add(FindingId::NoEndpoint, message, fix);
         }
@@ -336,7 +370,7 @@ impl Evaluation<'_> {
             self.add(
                 FindingId::ConfigMap,
                 message.to_owned(),
-                "etcdha config upload",
+                WorkflowRequest::UploadConfig,
             );
         }
         for ((client, server, route), nodes) in groups {
@@ -364,19 +398,22 @@ impl Evaluation<'_> {
                     list(to) + " only"
                 };
                 let message = format!("the front end on {nodes} can use {to}");
-                let fix = "etcdha frontend install; if that does not help: etcdha frontend check";
+                let fix = Fix::request(WorkflowRequest::InstallFrontEnd).or_else(format!(
+                    "if that does not help: {}",
+                    WorkflowRequest::CheckFrontEnd
+                ));
                 self.add(FindingId::FrontEnd, message, fix);
             }
             (Route::Broken(why), _) => {
                 let message = format!("the front end on {nodes} does not work: {why}");
-                self.add(FindingId::FrontEnd, message, "etcdha frontend check");
+                self.add(FindingId::FrontEnd, message, WorkflowRequest::CheckFrontEnd);
             }
             (Route::Unresolved, _) => {
                 let message = format!("{} does not resolve on {nodes}", server.host);
                 self.add(
                     FindingId::EndpointUnresolved,
                     message,
-                    "etcdha frontend install",
+                    WorkflowRequest::InstallFrontEnd,
                 );
             }
             (Route::Unmanaged, _) => self.status.unchecked.push(format!(
@@ -404,14 +441,14 @@ impl Evaluation<'_> {
                 (
                     FindingId::Kubeconfig,
                     format!("/etc/kubernetes/{file} on {nodes}"),
-                    fix,
+                    Fix::action(fix),
                 )
             }
             Client::ConfigMap(map) => {
                 let fix = match map {
-                    ConfigMap::KubeadmConfig => "etcdha config upload".to_owned(),
-                    ConfigMap::ClusterInfo => set,
-                    ConfigMap::KubeProxy => format!("{set}, and restart kube-proxy"),
+                    ConfigMap::KubeadmConfig => WorkflowRequest::UploadConfig.into(),
+                    ConfigMap::ClusterInfo => Fix::action(set),
+                    ConfigMap::KubeProxy => Fix::action(format!("{set}, and restart kube-proxy")),
                 };
                 (
                     FindingId::ConfigMap,
@@ -422,14 +459,15 @@ impl Evaluation<'_> {
             Client::KubeProxy => (
                 FindingId::KubeProxy,
                 format!("the server that the running kube-proxy on {nodes} uses"),
-                "kubectl -n kube-system rollout restart daemonset kube-proxy".to_owned(),
+                Fix::action("kubectl -n kube-system rollout restart daemonset kube-proxy"),
             ),
         };
         // The server is the right one already, but its name leads to one master.
         let fix = if self.endpoint.as_ref() == Some(server) {
-            format!(
-                "etcdha frontend install, or correct the name's address on {nodes}; then restart kube-proxy"
-            )
+            Fix::action(format!(
+                "{}, or correct the name's address on {nodes}; then restart kube-proxy",
+                WorkflowRequest::InstallFrontEnd
+            ))
         } else {
             fix
         };
@@ -455,8 +493,8 @@ impl Evaluation<'_> {
                     "the apiserver's certificate on {} lacks {host}",
                     some_of(names)
                 );
-                let fix =
-                    "etcdha config upload, then issue it again: kubeadm init phase certs apiserver";
+                let fix = Fix::request(WorkflowRequest::UploadConfig)
+                    .then("issue it again: kubeadm init phase certs apiserver");
                 self.add(FindingId::ApiserverCertificate, message, fix);
             }
         }

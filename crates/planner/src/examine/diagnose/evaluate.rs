@@ -10,10 +10,10 @@ use crate::Request;
 use crate::examine::pods::{put_back_for_member, restore_files};
 use crate::examine::release_notes::change_of_release;
 use crate::findings::Fix;
-use crate::request::{CertificateRequest, Existing};
+use crate::request::{CertificateRequest, Existing, WorkflowRequest};
 
 /// etcd allocates its log in segments of this size.
-const SEGMENT_BYTES: u64 = 64_000_000;
+pub(in crate::examine) const SEGMENT_BYTES: u64 = 64_000_000;
 
 /// With less skew, a certificate that has expired here has expired there, too.
 const MAX_SKEW_SECONDS: i64 = 300;
@@ -62,6 +62,8 @@ pub(super) struct Facts {
     runs: Option<bool>,
     /// Its service, if it is not a static pod.
     unit: Option<String>,
+    /// True if etcdha can and may start it.
+    may_start: bool,
     /// True if kubeadm has written its manifest, and can do so again.
     is_kubeadms: bool,
     /// True if the key with which etcdha would sign is known to be gone.
@@ -104,6 +106,8 @@ impl Facts {
             free_bytes: data.free_bytes.known().copied(),
             runs,
             unit: setup.and_then(|setup| setup.unit.clone()),
+            may_start: host.health.known().is_some_and(|it| it.has_systemd)
+                && (spec.is_static_pod(member) || spec.etcd.service.manage),
             is_kubeadms: spec.topology_of(member) == Topology::Stacked,
             lacks_signing_key: inventory.signing_key.is_absent(),
             has_lost_more: host
@@ -169,6 +173,7 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
     let name = &member.name;
     let data_dir = facts.data_dir.display();
     let is_down = facts.runs == Some(false);
+    let repair = || Fix::request(Request::repair_of(name));
     let start = facts
         .unit
         .as_deref()
@@ -218,6 +223,21 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
     if let Some(found) = wrong_release(facts) {
         return Some(found);
     }
+    if let Some((host, address)) = facts
+        .trouble
+        .outdated_name
+        .as_ref()
+        .filter(|_| facts.runs == Some(true))
+    {
+        let cause = format!(
+            "its peers call it {host}, and the host no longer has that name's address {address}"
+        );
+        let action = format!(
+            "give {host} the address {} in DNS, or in /etc/hosts of every member",
+            member.address
+        );
+        return Some((cause, Remedy::of(Fix::action(action))));
+    }
     match (&facts.trouble.failure, facts.runs) {
         (_, Some(true)) => Some((RUNS_IN_SILENCE.to_owned(), Remedy::Unknown)),
         (Some(failure), _) => {
@@ -233,24 +253,33 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
                 "{} is stopped",
                 facts.unit.as_deref().unwrap_or("the kubelet")
             );
-            Some((cause, Remedy::of(Fix::action(start?))))
+            Some((
+                cause,
+                Remedy::of(if facts.may_start {
+                    repair()
+                } else {
+                    Fix::action(start?)
+                }),
+            ))
         }
         (None, _) => is_down.then(|| {
             (
                 "etcd does not run, and has logged no reason".to_owned(),
-                Remedy::Unknown,
+                if facts.may_start {
+                    Remedy::of(repair())
+                } else {
+                    Remedy::Unknown
+                },
             )
         }),
     }
 }
 
 fn lost_address(member: &MemberSpec, address: IpAddr) -> (String, Remedy) {
-    let flag = if address == member.address {
-        " --address NEW_ADDRESS"
-    } else {
-        ""
-    };
-    let fix = Fix::action(format!("etcdha member update {}{flag}", member.name));
+    let fix = Fix::request(WorkflowRequest::UpdateMember {
+        name: member.name.clone(),
+        knows_address: address != member.address,
+    });
     (format!("the host no longer has {address}"), Remedy::of(fix))
 }
 

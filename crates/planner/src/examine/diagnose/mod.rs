@@ -10,6 +10,7 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::etcd::Rejection;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 
+pub(super) use self::evaluate::SEGMENT_BYTES;
 use self::evaluate::{Facts, RUNS_IN_SILENCE, Remedy, evaluate};
 use super::advice::for_lost_master;
 use crate::Request;

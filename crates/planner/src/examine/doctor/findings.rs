@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use etcdha_inventory::HostFacts;
 use etcdha_inventory::matching::is_listed_as;
-use etcdha_inventory::{Certificates, Inventory, JobRun, UnfinishedRun};
-use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Severity, bytes, counted, shell_word};
+use etcdha_inventory::{Certificates, Inventory, JobRun};
+use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Severity, bytes, counted};
 use etcdha_pki::check::{self, Rule};
 use etcdha_plan::Target;
 use jiff::SignedDuration;
@@ -19,16 +19,12 @@ use crate::examine::{advice, schedules};
 use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::v2_keys;
 use crate::findings::{Finding, FindingId, Fix};
-use crate::request::{CertificateRequest, RemoveRequest, RotateOptions};
+use crate::request::{CertificateRequest, RemoveRequest, RotateOptions, WorkflowRequest};
 
 const QUOTA_WARNING_PERCENT: u64 = 80;
 
 /// A weekly drill may be a day late.
 const MAX_DRILL_AGE: SignedDuration = SignedDuration::from_hours(8 * 24);
-
-/// Without a limit, the snapshots would fill the disk that etcd usually shares with them.
-const INSTALL_SCHEDULE: &str =
-    "etcdha snapshot schedule install --as systemd /var/backups/etcd --keep-last 8";
 
 /// Advises an upgrade. The kubelet pulls an image by itself, but nothing installs a program for a
 /// service.
@@ -119,7 +115,14 @@ impl Examination {
             }
             Some(run) => {
                 let finding = Finding::new(FindingId::RunUnfinished, &run.description);
-                self.add(finding.with_fix(UnfinishedRun::ADVICE.join(", ")));
+                let fix = Fix::request(WorkflowRequest::Resume)
+                    .when("to finish it")
+                    .or_else(format!(
+                        "or undo it as far as possible: {}; or leave things as they are: {}",
+                        WorkflowRequest::Undo,
+                        WorkflowRequest::Abandon
+                    ));
+                self.add(finding.with_advice(fix));
             }
             None => {}
         }
@@ -250,7 +253,11 @@ impl Examination {
         }
         for ((danger, rule, _), (mut message, fix, count)) in groups {
             if count > 1 {
-                message += &format!(" (and {} more in etcdha certs check)", count - 1);
+                message += &format!(
+                    " (and {} more in {})",
+                    count - 1,
+                    WorkflowRequest::CheckCertificates
+                );
             }
             let finding = Finding::new(FindingId::CertificateRule(rule), message);
             self.add(Finding {
@@ -295,11 +302,7 @@ impl Examination {
                 .as_ref()
                 .is_some_and(|it| it.backup.is_some());
             let finding = Finding::new(FindingId::NoSchedule, "no snapshot schedule was found");
-            self.add(finding.with_fix(if is_declared {
-                schedules::INSTALL_DECLARED
-            } else {
-                INSTALL_SCHEDULE
-            }));
+            self.add(finding.with_request(WorkflowRequest::InstallSchedule { is_declared }));
         }
         self.findings.extend(found.problems);
         self.findings.extend(found.notes);
@@ -341,10 +344,11 @@ impl Examination {
             ),
             Some(_) => return,
         };
-        let action = format!(
-            "etcdha snapshot drill DIRECTORY --metrics-file {}",
-            shell_word(&operator.drill_metrics)
+        let metrics_file = operator.drill_metrics.display().to_string();
+        self.add(
+            finding
+                .with_request(WorkflowRequest::Drill { metrics_file })
+                .with_condition("where the snapshots are"),
         );
-        self.add(finding.with_fix_if("where the snapshots are", action));
     }
 }

@@ -1,10 +1,12 @@
 //! The rules of `doctor` for the hosts: which could not be checked, and what is left on them.
 
+use crate::request::WorkflowRequest;
+use etcdha_model::NodeName;
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::KubeletNames;
-use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport, Rule};
-use etcdha_inventory::{Access, Certificates, EtcdSetup, Fact, HostFacts, Inventory};
+use etcdha_inventory::host_check::{CheckedNode, Rule};
+use etcdha_inventory::{Access, Certificates, EtcdSetup, HostFacts, Inventory};
 use etcdha_manifest::etcd_declared::{QUOTA_FLAG, quota_in_effect};
 use etcdha_model::{ClusterSpec, MemberSpec, Role, Severity, shell_word, some_of};
 use jiff::SignedDuration;
@@ -28,7 +30,16 @@ fn renamed_kubelet(host: &HostFacts) -> Option<Finding> {
         "on {name}, give the host its old name back, or add --hostname-override={certified} to \
          /var/lib/kubelet/kubeadm-flags.env; then restart the kubelet"
     );
-    (certified != taken).then(|| Finding::new(FindingId::KubeletRenamed, message).with_fix(fix))
+    (certified != taken).then(|| {
+        Finding::new(FindingId::KubeletRenamed, message)
+            .on(name.as_str())
+            .with_fix(fix)
+    })
+}
+
+fn has_services(inventory: &Inventory, name: &NodeName) -> bool {
+    let health = inventory.host(name).and_then(|host| host.health.known());
+    health.is_some_and(|it| it.has_systemd && it.has_joined)
 }
 
 impl Examination {
@@ -49,6 +60,7 @@ impl Examination {
                 host.drains.failure(),
                 host.kubelet_serving_end.failure(),
                 host.kubelet_names.failure(),
+                host.health.failure(),
             ];
             // They usually have one cause, such as a connection that was lost.
             if let Some(why) = failures.into_iter().flatten().next() {
@@ -81,12 +93,16 @@ impl Examination {
         if !inventory.has_unfinished_run() {
             for server in host.drains.known().into_iter().flatten() {
                 let message = format!("an abandoned run has left {server} drained on {name}");
-                self.add(Finding::new(FindingId::DrainLeft, message).with_fix("etcdha apply"));
+                self.add(
+                    Finding::new(FindingId::DrainLeft, message)
+                        .with_request(WorkflowRequest::Apply),
+                );
             }
         }
     }
 
-    pub(super) fn add_host_check(&mut self, check: &Fact<NodeCheckReport>) {
+    pub(super) fn add_host_check(&mut self, inventory: &Inventory) {
+        let check = &inventory.host_check;
         if let Some(why) = check.failure() {
             self.add_failure(FindingId::HostsNotChecked, why);
         }
@@ -102,6 +118,12 @@ impl Examination {
                 // `node check` sees only that a host has data and no etcd, and offers to replace
                 // that data. A diagnosis knows better.
                 (_, Rule::Leftovers) if self.has_diagnosed(found.location.as_str()) => continue,
+                // The state of their services says why they don't run.
+                (_, Rule::NoKubelet | Rule::NoRuntime)
+                    if has_services(inventory, &found.location) =>
+                {
+                    continue;
+                }
                 (Severity::Error, _) => Warning,
                 // A kubeadm cluster works without names for its nodes, and most have none.
                 (_, Rule::NameDiffers) => continue,
@@ -140,8 +162,9 @@ impl Examination {
                 "the clocks of {name} and of this machine differ by {offset:#}, so valid \
                  certificates may look invalid, and healthy servers down"
             );
-            let fix = "correct the wrong clock, then: etcdha doctor";
-            self.add(Finding::new(FindingId::ClockDiffers, message).with_fix(fix));
+            let finding =
+                Finding::new(FindingId::ClockDiffers, message).with_fix("correct the wrong clock");
+            self.add(finding.with_request(WorkflowRequest::Doctor));
         }
     }
 
@@ -158,7 +181,14 @@ impl Examination {
                 .and_then(|host| host.access.known())
             {
                 Some(Access::LoginFailed { what, fix }) => {
-                    self.add(failed_login(member, what, is_etcd_down).with_fix(fix));
+                    let is_unready = |it: &Finding| {
+                        it.id == FindingId::WorkerNotReady && it.node.as_deref() == Some(name)
+                    };
+                    let mut finding = failed_login(member, what, is_etcd_down).with_fix(fix);
+                    if self.findings.iter().any(is_unready) {
+                        finding.danger = Warning;
+                    }
+                    self.add(finding);
                 }
                 Some(Access::Refused(_)) if !member.is_elsewhere() => without_login.push(name),
                 Some(Access::Refused(refusal)) => {
@@ -174,7 +204,10 @@ impl Examination {
                 "etcdha has no login for these hosts, so they were not checked: {}",
                 some_of(without_login)
             );
-            let fix = "give each ssh: in the cluster file, or write one: etcdha discover USER@HOST";
+            let fix = format!(
+                "give each ssh: in the cluster file, or write one: {}",
+                WorkflowRequest::Discover
+            );
             self.add(Finding::new(FindingId::HostsNotChecked, message).with_fix(fix));
         }
     }

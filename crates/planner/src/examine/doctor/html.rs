@@ -91,12 +91,11 @@ fn summary(html: &mut Html, overview: &Overview) {
 
 fn findings(html: &mut Html, found: &Examination, title: &str, is_shown: impl Fn(Danger) -> bool) {
     // As in the terminal, a cause stands above what follows from it.
-    let groups = grouped(&found.findings).into_iter();
+    let groups = grouped(&found.findings)
+        .into_iter()
+        .filter(|group| is_shown(group.danger));
     let ordered = groups.flat_map(|group| std::iter::once(group.cause).chain(group.effects));
-    for (index, finding) in ordered
-        .filter(|finding| is_shown(finding.danger))
-        .enumerate()
-    {
+    for (index, finding) in ordered.enumerate() {
         if index == 0 {
             html.element("<h2>", title, "</h2>");
         }

@@ -1,5 +1,6 @@
 //! Judges the kubeconfigs that the operator uses with `kubectl`.
 
+use crate::request::WorkflowRequest;
 use etcdha_inventory::{Inventory, OwnKubeconfig};
 use etcdha_pki::check::WARN_DAYS;
 use jiff::{SignedDuration, Timestamp};
@@ -13,7 +14,7 @@ impl Examination {
         for kubeconfig in &inventory.operator.kubeconfigs {
             self.findings.extend(uncertified_server(kubeconfig));
             if !kubeconfig.is_named || kubeconfig.expired_at(self.at).is_none() {
-                self.findings.extend(finding(kubeconfig, self.at));
+                self.findings.extend(finding(kubeconfig, inventory));
             }
         }
     }
@@ -25,7 +26,7 @@ pub fn expired_kubeconfig(inventory: &Inventory) -> Option<Finding> {
     let now = inventory.collected_at;
     let mut kubeconfigs = inventory.operator.kubeconfigs.iter();
     let named = kubeconfigs.find(|kubeconfig| kubeconfig.is_named)?;
-    Some(expiry(named, named.expired_at(now)?, now))
+    Some(expiry(named, named.expired_at(now)?, inventory))
 }
 
 fn uncertified_server(kubeconfig: &OwnKubeconfig) -> Option<Finding> {
@@ -46,24 +47,38 @@ fn uncertified_server(kubeconfig: &OwnKubeconfig) -> Option<Finding> {
 
 /// Judges the newest certificate for this cluster. The file may also have contexts for other
 /// clusters, and older ones for this cluster.
-fn finding(kubeconfig: &OwnKubeconfig, now: Timestamp) -> Option<Finding> {
+fn finding(kubeconfig: &OwnKubeconfig, inventory: &Inventory) -> Option<Finding> {
+    let now = inventory.collected_at;
     let own = kubeconfig
         .clients
         .iter()
         .filter(|client| client.is_for_cluster);
     let end = own.map(|client| client.not_after).max()?;
     let is_due = end.duration_since(now) < SignedDuration::from_hours(24 * WARN_DAYS);
-    is_due.then(|| expiry(kubeconfig, end, now))
+    is_due.then(|| expiry(kubeconfig, end, inventory))
 }
 
-fn expiry(kubeconfig: &OwnKubeconfig, end: Timestamp, now: Timestamp) -> Finding {
+fn expiry(kubeconfig: &OwnKubeconfig, end: Timestamp, inventory: &Inventory) -> Finding {
     let path = kubeconfig.path.display();
-    let verb = if end < now { "expired" } else { "expires" };
+    let verb = if end < inventory.collected_at {
+        "expired"
+    } else {
+        "expires"
+    };
     let message = format!("the client certificate in {path} {verb} at {end}");
-    let fix = format!(
-        "copy /etc/kubernetes/admin.conf from a master to {path} again, or write one with etcdha \
-         kubeconfig"
-    );
+    let write = WorkflowRequest::WriteKubeconfig;
+    // With a front end, the server in admin.conf exists only on the nodes.
+    let fix = if inventory
+        .declared
+        .as_ref()
+        .is_some_and(|it| it.frontend.vip.is_some())
+    {
+        format!("write a new one with {write}")
+    } else {
+        format!(
+            "copy /etc/kubernetes/admin.conf from a master to {path} again, or write one with {write}"
+        )
+    };
     Finding::new(FindingId::OwnKubeconfigExpires, message).with_fix(fix)
 }
 
@@ -92,7 +107,11 @@ mod tests {
                 clients: clients.into(),
                 uncertified_server: None,
             };
-            Some(finding(&kubeconfig, midnight(day))?.message)
+            let inventory = Inventory {
+                collected_at: midnight(day),
+                ..Inventory::default()
+            };
+            Some(finding(&kubeconfig, &inventory)?.message)
         };
         assert_eq!(message(true, "2029-06-01"), None);
         assert!(

@@ -2,12 +2,16 @@
 //!
 //! Invariant: a fact that could not be read is a finding, and keeps no other rule from being applied.
 
+mod files;
 mod findings;
 mod hosts;
 pub mod html;
 mod kubeconfigs;
+mod lint;
 pub mod metrics;
 mod outage;
+mod programs;
+mod repairs;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -20,9 +24,10 @@ use jiff::Timestamp;
 
 use super::advice;
 use super::overview::Overview;
-use crate::findings::{Danger, Finding, FindingId};
+use crate::findings::{Danger, Finding, FindingId, grouped};
 
 pub use kubeconfigs::expired_kubeconfig;
+pub use repairs::Repair;
 
 /// All that is known about a cluster at one time.
 #[derive(Default)]
@@ -64,6 +69,8 @@ impl Examination {
             Part::Trust,
             Part::Drills,
             Part::Rotation,
+            Part::Health,
+            Part::Lint,
         ];
         [Overview::needs(), own.into()].concat()
     }
@@ -86,14 +93,34 @@ impl Examination {
             Some(overview) => found.add_overview(overview, inventory, spec),
             None => found.add_outage(inventory),
         }
+        found.add_damaged_files(inventory, spec);
+        found.add_programs(inventory, spec);
+        found.add_lint(inventory);
         found.add_unreached_hosts(inventory, spec);
-        found.add_host_check(&inventory.host_check);
+        found.add_host_check(inventory);
+        found.mark_workers(spec);
         advice::adapt(&mut found.findings, inventory);
         found.ignore(ignored);
         found
             .findings
             .sort_by_key(|finding| (finding.danger, finding.area()));
         found
+    }
+
+    fn mark_workers(&mut self, spec: &ClusterSpec) {
+        for finding in &mut self.findings {
+            finding.is_on_worker = spec
+                .workers()
+                .any(|worker| finding.node.as_deref() == Some(worker.name.as_str()));
+        }
+    }
+
+    /// Returns the findings as they are shown: each cause, and then what follows from it.
+    pub fn in_order(&self) -> Vec<&Finding> {
+        let groups = grouped(&self.findings).into_iter();
+        groups
+            .flat_map(|group| std::iter::once(group.cause).chain(group.effects))
+            .collect()
     }
 
     fn ignore(&mut self, ids: &[FindingId]) {

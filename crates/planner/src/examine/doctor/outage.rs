@@ -8,7 +8,8 @@ use super::Examination;
 use crate::examine::diagnose::{are_all_bare, diagnose_outage};
 use crate::examine::pods;
 use crate::findings::{Danger, Finding, FindingId, Fix};
-use crate::loss::diagnosis::{Repair, least_loss, restore_command};
+use crate::loss::diagnosis::{Repair, least_loss};
+use crate::request::{Backup, WorkflowRequest};
 
 impl Examination {
     pub(super) fn add_outage(&mut self, inventory: &Inventory) {
@@ -17,14 +18,17 @@ impl Examination {
             let message = "no host has etcd's data or the files that start it, as before the \
                            cluster is created, or after kubeadm reset or a new installation";
             let finding = Finding::new(FindingId::EtcdNotSetUp, message);
-            let restore = inventory
+            let backup = inventory
                 .declared
                 .as_ref()
-                .map(restore_command)
-                .unwrap_or_default();
-            self.add(finding.with_fix(format!(
-                "to get the cluster back from its backup: {restore}; to create an empty cluster: etcdha apply"
-            )));
+                .map_or_else(Backup::with_files, Backup::of);
+            let fix = Fix::request(WorkflowRequest::restore(backup, &[]))
+                .when("to get the cluster back from its backup")
+                .or_else(format!(
+                    "to create an empty cluster: {}",
+                    WorkflowRequest::Apply
+                ));
+            self.add(finding.with_advice(fix));
             // Issuing certificates would not help, and a new CA is the last thing that somebody
             // who wants the old cluster back should make.
             let missing_file = FindingId::CertificateRule(Rule::MissingFile);

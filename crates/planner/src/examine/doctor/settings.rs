@@ -1,12 +1,13 @@
 //! The rules of `doctor` for the settings that the members run with.
 
+use crate::request::WorkflowRequest;
 use std::collections::BTreeMap;
 
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_model::{ClusterSpec, NodeName, Scheme, Topology};
 
 use crate::Request;
-use crate::findings::{Finding, FindingId};
+use crate::findings::{Finding, FindingId, Fix};
 
 /// The settings that make a member answer differently from its peers, each with its default.
 const SHARED: [(&str, &str); 6] = [
@@ -55,18 +56,22 @@ fn plain_http(members: &[(&NodeName, &EtcdSetup)]) -> Option<Finding> {
         let mut urls = members.iter().flat_map(|(_, setup)| setup.urls(flag));
         urls.any(|url| url.scheme == Scheme::Http && !url.host.is_loopback())
     };
+    let enable = Fix::request(WorkflowRequest::EnableTls { close_plain: false });
     let (whom, fix) = match (is_open("listen-client-urls"), is_open("listen-peer-urls")) {
         (false, false) => return None,
-        (true, false) => (
-            "clients",
-            "etcdha certs enable-tls, move the clients to https, then etcdha certs enable-tls --close-plain",
-        ),
-        (false, true) => ("peers", "etcdha certs enable-tls"),
-        (true, true) => ("clients and peers", "etcdha certs enable-tls"),
+        (true, false) => {
+            let close = WorkflowRequest::EnableTls { close_plain: true };
+            (
+                "clients",
+                enable.then(format!("move the clients to https, and run {close}")),
+            )
+        }
+        (false, true) => ("peers", enable),
+        (true, true) => ("clients and peers", enable),
     };
     let message =
         format!("etcd accepts {whom} without TLS, so its traffic can be read on the network");
-    Some(Finding::new(FindingId::PlainHttp, message).with_fix(fix))
+    Some(Finding::new(FindingId::PlainHttp, message).with_advice(fix))
 }
 
 fn no_compaction(members: &[(&NodeName, &EtcdSetup)]) -> Option<Finding> {

@@ -88,11 +88,15 @@ fn an_advised_command_ends_its_finding_unless_the_advice_says_what_has_to_come_f
             let Some(fix) = finding.fix.as_ref().filter(|_| tried.insert(finding.id)) else {
                 continue;
             };
-            // `simulator/tests/membership/` has the advice that changes the members.
+            // `simulator/tests/membership/` has the advice that changes the members. A workflow
+            // needs more facts than an examination has.
             let keeps_members = |command: &&Command| {
                 !matches!(
                     command.request,
-                    Request::Add(_) | Request::Remove(_) | Request::Replace { .. }
+                    Request::Add(_)
+                        | Request::Remove(_)
+                        | Request::Replace { .. }
+                        | Request::Workflow(_)
                 )
             };
             let Some(command) = fix.command.as_ref().filter(keeps_members) else {

@@ -5,9 +5,9 @@
 use etcdha_formats::snapshot::history::{DataOrigin, Evidence, Relation, relation};
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_inventory::Inventory;
-use etcdha_model::shell_word;
 
-use crate::findings::{Finding, FindingId};
+use crate::findings::{Finding, FindingId, Fix};
+use crate::request::{Backup, WorkflowRequest};
 
 pub(super) fn finding(inventory: &Inventory) -> Option<Finding> {
     let present = running_cluster(inventory)?;
@@ -20,17 +20,13 @@ pub(super) fn finding(inventory: &Inventory) -> Option<Finding> {
         "the cluster has lost its data and has started empty; the last snapshot with that data has \
          revision {revision}, of {time:.0}"
     );
-    let location = location(inventory, run);
-    let key = if run.files.is_some() {
-        " --identity FILE"
-    } else {
-        ""
+    let backup = Backup {
+        location: Some(location(inventory, run)),
+        needs_identity: run.files.is_some(),
     };
-    let fix = format!(
-        "etcdha restore{location} --before-empty-start{key}; if the cluster is meant to be new, see \
-         docs/reference/backups.md#histories"
-    );
-    Some(Finding::new(FindingId::StartedEmpty, message).with_fix(fix))
+    let fix = Fix::request(WorkflowRequest::restore(backup, &["--before-empty-start"]))
+        .or_else("if the cluster is meant to be new, see docs/reference/backups.md#histories");
+    Some(Finding::new(FindingId::StartedEmpty, message).with_advice(fix))
 }
 
 /// Returns the last snapshot that a schedule has of data which the cluster no longer has.
@@ -71,8 +67,8 @@ fn location(inventory: &Inventory, run: &LastRun) -> String {
     let declared = inventory.declared.as_ref();
     let is_declared = declared.is_some_and(|spec| spec.backup.is_some());
     match run.snapshot.as_deref().and_then(|it| it.rsplit_once('/')) {
-        Some((directory, _)) if !is_declared => format!(" {}/", shell_word(directory)),
-        None if !is_declared => " LOCATION".to_owned(),
+        Some((directory, _)) if !is_declared => format!("{directory}/"),
+        None if !is_declared => "LOCATION".to_owned(),
         _ => String::new(),
     }
 }

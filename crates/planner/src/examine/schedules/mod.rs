@@ -9,6 +9,7 @@ mod empty_start;
 mod followers;
 pub(super) mod survival;
 
+use crate::request::WorkflowRequest;
 use std::collections::BTreeMap;
 
 use etcdha_formats::snapshot::schedule::LastRun;
@@ -20,7 +21,8 @@ use crate::findings::{Finding, FindingId};
 const TIMER: &str = Schedule::TIMER;
 
 /// The command that installs what `backup:` declares, also where `apply` refuses.
-pub(super) const INSTALL_DECLARED: &str = "etcdha snapshot schedule install";
+pub(super) const INSTALL_DECLARED: WorkflowRequest =
+    WorkflowRequest::InstallSchedule { is_declared: true };
 
 /// Messages for `status`.
 #[derive(Debug, Default)]
@@ -109,7 +111,7 @@ fn undeclared(inventory: &Inventory) -> Vec<Finding> {
             return None;
         };
         let message = format!("{name} has no {what}, although the cluster file declares one");
-        Some(Finding::new(FindingId::ScheduleMissing, message).with_fix(INSTALL_DECLARED))
+        Some(Finding::new(FindingId::ScheduleMissing, message).with_request(INSTALL_DECLARED))
     });
     lacking.collect()
 }

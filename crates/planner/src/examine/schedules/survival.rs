@@ -1,5 +1,6 @@
 //! Judges whether the backups that the schedules have last saved would survive the loss of all masters.
 
+use crate::request::WorkflowRequest;
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_formats::snapshot::survival;
 use etcdha_inventory::Inventory;
@@ -57,12 +58,10 @@ fn advice(host: &str, run: &LastRun, is_on_host: bool, is_declared: bool) -> Str
         let location = "give the schedule a copy with --to s3://BUCKET/PREFIX";
         (recipient, location, "install the schedule again".to_owned())
     };
+    let make_key = format!("make a key with {}", WorkflowRequest::MakeKey);
     let mut steps = Vec::new();
     match &run.files {
-        None => steps.extend([
-            "make a key with etcdha snapshot keygen backup.key",
-            recipient,
-        ]),
+        None => steps.extend([make_key.as_str(), recipient]),
         Some(files) if !files.missing.is_empty() => steps.push("put what it lacks on the hosts"),
         Some(_) => {}
     }

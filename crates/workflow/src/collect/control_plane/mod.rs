@@ -5,8 +5,9 @@ mod probe;
 mod returned;
 
 pub(crate) use self::dependents::{daemons_pinned_to, pinned_workloads};
+use crate::hosts::shared_address::is_only_holder;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -106,6 +107,10 @@ async fn observe(
     add_objects(spec, &objects, &mut facts);
     if objects.access.is_some() {
         facts.workers_without_node = workers_without_node(spec, &objects.nodes);
+        let has_node =
+            |member: &&MemberSpec| objects.nodes.iter().any(|node| is_node_of(member, node));
+        let registered = spec.members.iter().filter(has_node);
+        facts.registered = Some(registered.map(|member| member.name.clone()).collect());
     }
     facts.masters = masters
         .iter()
@@ -120,6 +125,7 @@ async fn observe(
             facts.behaviour = Some(Box::pin(probing).await);
         }
         add_nodes(&nodes, timeout, &mut facts).await;
+        facts.only_holder = only_holder(spec, &nodes, &facts);
     }
     let declared = spec.control_plane_endpoint();
     let endpoints = facts.endpoints().chain(&declared);
@@ -145,6 +151,38 @@ async fn observe(
     }
     facts.returned_masters = returned;
     Some(facts)
+}
+
+/// A master that can't be asked may be the one that would take the address over.
+fn only_holder(
+    spec: &Cluster,
+    nodes: &[Node],
+    facts: &ControlPlaneFacts,
+) -> Option<(NodeName, IpAddr)> {
+    let endpoint = spec
+        .control_plane_endpoint()
+        .filter(|_| spec.frontend.vip.is_none())?;
+    let address = match &endpoint.host {
+        Host::Ip(address) => *address,
+        Host::Dns(name) => match facts.nodes.first()?.addresses.get(name)?[..] {
+            [address] => address,
+            _ => return None,
+        },
+    };
+    let ask = |master: &Master| {
+        nodes
+            .iter()
+            .find(|node| node.name == master.name && node.host.can_run())
+            .cloned()
+    };
+    let masters: Vec<_> = facts.masters.iter().map(ask).collect::<Option<_>>()?;
+    let is_own = facts
+        .masters
+        .iter()
+        .any(|master| master.addresses.contains(&address));
+    let mut candidates = masters.iter().filter(|_| !is_own);
+    let holder = candidates.find(|it| is_only_holder(it, &masters, address).unwrap_or(false))?;
+    Some((holder.name.clone(), address))
 }
 
 /// Describes a master, still without its certificate.

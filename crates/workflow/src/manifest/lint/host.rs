@@ -27,6 +27,13 @@ impl HostRoot {
         }
     }
 
+    pub(super) fn of(host: Host) -> Self {
+        Self {
+            host,
+            is_known: true,
+        }
+    }
+
     /// For a draft that may be meant for this machine.
     pub(super) fn assume_local() -> Self {
         Self {

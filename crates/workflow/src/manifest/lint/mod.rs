@@ -2,6 +2,7 @@
 //!
 //! Invariant: nothing is written, and what can't be read counts as unknown, never as wrong.
 
+mod cluster;
 mod files;
 mod host;
 mod settings;
@@ -10,6 +11,7 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
+pub(crate) use cluster::lint_hosts;
 use etcdha_host::files::FileError;
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::lint::{LintFile, LintReport, lint, required_evidence};

@@ -1,17 +1,20 @@
 //! `etcdha doctor`.
 
+mod fix;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, FromArgMatches};
 use etcdha_host::files;
 use etcdha_inventory::{Inventory, JobRun};
 use etcdha_planner::examine::doctor::{Examination, html};
-use etcdha_planner::findings::{Danger, FindingId, grouped};
+use etcdha_planner::findings::{Danger, Finding, FindingId, Nature, grouped};
 use etcdha_workflow::collect::{Purpose, Sources, collect};
 use etcdha_workflow::hosts::etcd_access::cluster_access;
 use serde::Serialize;
 
+use self::fix::FixArgs;
 use super::args::{EtcdArgs, KubeconfigArgs};
 use super::cluster_source::{self, ThisHost, file_or_this_host};
 use super::error::{CliError, Outcome};
@@ -23,19 +26,25 @@ use super::output::{Output, Page, Report, Style};
 use super::runtime::block_on;
 use super::session::Session;
 
-/// Run every check on all hosts, and list what is wrong by danger
+/// Find out what is wrong with a cluster, and repair it with --fix
 ///
-/// Covers what `status`, `certs check` and `node check` do, and quotas, known faults of the
-/// release, backups, drills and what earlier runs have left. It also works while no member answers.
+/// Reads the files that each program needs, asks systemd, and has each node send a request to the
+/// API. It also covers what `status`, `certs check`, `node check` and `lint` do, and quotas, known
+/// faults of the release, backups, drills and what earlier runs have left. The lowest broken part
+/// comes first. It also works while no member answers.
+///
+/// With --fix it runs the advised command for the first cause, looks again, and goes on. It never
+/// discards writes, removes a host that is merely unreachable, or changes a release.
 ///
 /// Examples:
 ///   $ etcdha doctor
+///   $ etcdha doctor --fix
 ///   $ etcdha doctor --ignore no-drill
 ///   $ etcdha doctor --html report.html
 ///   $ etcdha doctor --save inventory.json
 ///
-/// Exit codes: 0 there are at most notices, 1 failed, 2 wrong usage, 5 there is a warning or a
-/// critical finding
+/// Exit codes: 0 there are at most notices, 1 failed, 2 wrong usage, 3 a repair was declined, 5
+/// there is a warning or a critical finding
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DoctorArgs {
@@ -51,6 +60,8 @@ pub(super) struct DoctorArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "save")]
     from: Option<PathBuf>,
 
+    #[command(flatten)]
+    fix: FixArgs,
     #[command(flatten)]
     examine: ExamineArgs,
 }
@@ -135,7 +146,7 @@ impl Report for Examination {
 
     fn document(&self) -> impl Serialize {
         let etcd = self.overview.as_ref().map(|it| &it.cluster);
-        let findings = self.findings.iter().map(|it| v1::DoctorFinding {
+        let findings = self.in_order().into_iter().map(|it| v1::DoctorFinding {
             id: it.id.as_str(),
             danger: it.danger.as_str(),
             area: it.area().as_str(),
@@ -222,8 +233,20 @@ pub(super) fn run(args: &DoctorArgs, session: &Session, output: &Output) -> Outc
         Some(path) => load(path)?,
         None => args.examine.collect(session, true)?,
     };
+    let inventory = if args.fix.is_asked_for() {
+        fix::run(args, inventory, session, output)?
+    } else {
+        inventory
+    };
     let found = args.examine.examine(&inventory)?;
     output.emit(&found)?;
+    if !args.fix.is_asked_for()
+        && args.from.is_none()
+        && !output.format.is_machine()
+        && !found.repairs(&inventory, false).is_empty()
+    {
+        output.note("\nTo repair what needs no person: etcdha doctor --fix");
+    }
     if let Some(path) = &args.save {
         save(&inventory, path)?;
     }
@@ -235,4 +258,36 @@ pub(super) fn run(args: &DoctorArgs, session: &Session, output: &Output) -> Outc
     } else {
         ExitCode::Problems
     })
+}
+
+/// Adds to the error of a step what `doctor` finds first on that step's host.
+pub(super) fn with_diagnosis(error: CliError, session: &Session) -> CliError {
+    let Some(host) = error.failed_host().map(str::to_owned) else {
+        return error;
+    };
+    let Some(found) = examine_with_defaults(session) else {
+        return error;
+    };
+    let groups = grouped(&found.findings);
+    let is_about_host = |finding: &Finding| finding.node.as_ref() == Some(&host);
+    let cause = groups.iter().find(|group| {
+        group.danger != Danger::Notice
+            && group.cause.id.nature() < Nature::Symptom
+            && (is_about_host(group.cause) || group.effects.iter().any(|it| is_about_host(it)))
+    });
+    match cause.map(|group| group.cause) {
+        Some(cause) => {
+            let error = error.detail(format!("doctor finds: {}", cause.message));
+            cause.advice().into_iter().fold(error, CliError::first_fix)
+        }
+        None => error.detail(format!("doctor finds no cause on {host}")),
+    }
+}
+
+fn examine_with_defaults(session: &Session) -> Option<Examination> {
+    let command = ExamineArgs::augment_args(clap::Command::new("doctor"));
+    let args =
+        ExamineArgs::from_arg_matches(&command.try_get_matches_from(["doctor"]).ok()?).ok()?;
+    let inventory = args.collect(&session.again(), false).ok()?;
+    args.examine(&inventory).ok()
 }

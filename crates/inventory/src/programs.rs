@@ -1,0 +1,115 @@
+//! Whether the programs of a node run, answer, and reach the API.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use etcdha_clients::apiserver::ComponentHealth;
+use etcdha_model::Endpoint;
+use serde::{Deserialize, Serialize};
+
+use crate::needed_files::NeededFile;
+
+pub const KUBELET: &str = "kubelet";
+
+/// What one host shows when its programs are tried.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct NodeHealth {
+    /// True if its kubelet has been given a configuration or credentials for a cluster.
+    pub has_joined: bool,
+    /// Without systemd, nothing is known about its services.
+    pub has_systemd: bool,
+    pub files: Vec<NeededFile>,
+    /// The services that it should run. Each comes after those that it depends on.
+    pub services: Vec<Service>,
+    pub frozen: Vec<FrozenProcess>,
+    /// The answers of a scheduler and a controller manager that have had time to start.
+    pub components: BTreeMap<String, RunningComponent>,
+    /// The result of a request to each server in its kubeconfigs.
+    pub requests: Vec<ApiRequest>,
+    /// The free space where its kubelet writes.
+    pub free_bytes: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Service {
+    /// The name of its unit, without `.service`.
+    pub name: String,
+    pub role: ServiceRole,
+    pub state: ServiceState,
+    pub starts_at_boot: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ServiceRole {
+    Runtime,
+    Kubelet,
+    Etcd,
+    /// It is etcdha's front end, or a proxy in front of the apiservers.
+    Balancer,
+    Backup,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ServiceState {
+    Runs,
+    /// Somebody has stopped or killed it, and systemd does not start it again.
+    Stopped,
+    /// `systemctl freeze` has suspended it.
+    Frozen,
+    /// It has ended by itself.
+    Exits {
+        message: String,
+        /// The file that has what the message complains about, if that was found.
+        culprit: Option<PathBuf>,
+    },
+}
+
+/// A process that a signal has suspended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FrozenProcess {
+    pub program: String,
+    pub pid: u32,
+    /// When it started, in clock ticks since the host's boot.
+    pub started: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunningComponent {
+    pub pid: u32,
+    pub started: u64,
+    pub health: ComponentHealth,
+}
+
+/// A request that a node has sent with the server and the credentials of one of its kubeconfigs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ApiRequest {
+    pub server: Endpoint,
+    pub result: Result<(), RequestFailure>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RequestFailure {
+    /// The server's name has no address on this node.
+    Unresolved,
+    Failed(String),
+}
+
+/// A rule of `lint` that a file on a host breaks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LintViolation {
+    pub rule: String,
+    pub node: String,
+    /// The file and the line.
+    pub place: String,
+    pub message: String,
+    pub fix: String,
+}

@@ -1,0 +1,240 @@
+//! Lists the damaged files of all nodes, each with what brings it back.
+
+use etcdha_inventory::matching::is_listed_as;
+use std::path::Path;
+
+use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile};
+use etcdha_inventory::programs::KUBELET;
+use etcdha_inventory::{HostFacts, Inventory};
+use etcdha_model::NodeName;
+
+use super::TriedNode;
+use super::keys::{self, Misfits};
+
+pub struct DamagedFile<'a> {
+    pub node: TriedNode<'a>,
+    pub file: &'a NeededFile,
+    pub damage: Damage,
+    pub remedy: Remedy<'a>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remedy<'a> {
+    /// The user of the service gets access to it.
+    GiveToUser,
+    /// This node has the same file, and it is sound there.
+    CopyFrom(&'a NodeName),
+    /// The kubelet makes its serving pair again.
+    Delete,
+    /// The kubelet asks the cluster for new credentials.
+    Bootstrap,
+    /// It is set aside, and then put back like a file that is lost.
+    Restore {
+        needs_backup: bool,
+    },
+    /// The member gets its data again from the others. It may still work on files that are gone.
+    ReplaceMember {
+        is_healthy: bool,
+    },
+    ByHand(Chore),
+}
+
+/// What a person has to do about a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Chore {
+    /// Somebody's edit has made it invalid.
+    Correct,
+    /// It comes with a package.
+    Reinstall,
+    /// No other node has a copy that would be right here.
+    PutBack,
+    /// The kubelet can get credentials only from an API that works.
+    WaitForApi,
+    /// The host may belong to another cluster as a whole, or the cluster may have been set up again.
+    ChooseCluster,
+    /// The only up-to-date copy of the data is the one that the running member has open.
+    SaveData,
+}
+
+struct Survey<'a> {
+    inventory: &'a Inventory,
+    nodes: Vec<TriedNode<'a>>,
+    misfits: Misfits<'a>,
+}
+
+pub fn damaged_files(inventory: &Inventory) -> Vec<DamagedFile<'_>> {
+    let nodes = Vec::from_iter(TriedNode::all(inventory));
+    let survey = Survey {
+        inventory,
+        misfits: keys::misfits(&nodes),
+        nodes,
+    };
+    let mut found = Vec::new();
+    for node in &survey.nodes {
+        let mut own = Vec::from_iter(node.health.files.iter().filter_map(|file| {
+            let damage = survey.damage(*node, file)?;
+            let remedy = survey.remedy(*node, file, &damage);
+            Some(DamagedFile {
+                node: *node,
+                file,
+                damage,
+                remedy,
+            })
+        }));
+        // One mechanism puts back all files of a master, and restarts what has to see them.
+        if own
+            .iter()
+            .any(|it| matches!(it.remedy, Remedy::Restore { .. }))
+        {
+            for it in own
+                .iter_mut()
+                .filter(|it| it.file.kind == FileKind::Authority)
+            {
+                if matches!(it.remedy, Remedy::CopyFrom(_)) {
+                    it.remedy = survey.restore(*node, it.file);
+                }
+            }
+        }
+        found.append(&mut own);
+    }
+    found
+}
+
+impl<'a> Survey<'a> {
+    fn damage(&self, node: TriedNode<'a>, file: &'a NeededFile) -> Option<Damage> {
+        let misfit = || {
+            self.misfits
+                .get(&(node.name(), file.path.as_path()))
+                .cloned()
+        };
+        file.damage.clone().or_else(misfit)
+    }
+
+    /// Returns the other nodes' files at this path that are sound.
+    fn sound_copies(
+        &self,
+        node: TriedNode<'a>,
+        path: &Path,
+    ) -> Vec<(TriedNode<'a>, &'a NeededFile)> {
+        let others = self
+            .nodes
+            .iter()
+            .filter(|other| other.name() != node.name());
+        let copies = others.filter_map(|other| {
+            let copy = other.health.files.iter().find(|it| it.path == path)?;
+            self.damage(*other, copy)
+                .is_none()
+                .then_some((*other, copy))
+        });
+        copies.collect()
+    }
+
+    /// Returns a node whose copy is right for this one, which shows in all copies being the same.
+    fn source(&self, node: TriedNode<'a>, file: &NeededFile) -> Option<&'a NodeName> {
+        let mut copies = self.sound_copies(node, &file.path);
+        copies.retain(|(_, copy)| copy.kind == file.kind);
+        let (source, first) = copies
+            .iter()
+            .min_by_key(|(other, _)| other.member.is_worker())?;
+        let agree = copies.iter().all(|(_, copy)| copy.sha256 == first.sha256);
+        (agree || file.kind == FileKind::Authority).then(|| source.name())
+    }
+
+    fn restore(&self, node: TriedNode<'a>, file: &NeededFile) -> Remedy<'a> {
+        let is_issued = match &file.kind {
+            FileKind::Certificate | FileKind::CertificateWithKey | FileKind::Kubeconfig => true,
+            FileKind::PrivateKey(public) => {
+                let mut files = node.health.files.iter();
+                files.any(|it| it.path == *public && it.kind == FileKind::Certificate)
+            }
+            _ => false,
+        };
+        let mut copies = self.sound_copies(node, &file.path).into_iter();
+        let has_source = copies.any(|(other, _)| !other.member.is_worker());
+        let lacks_signer = file.program == "etcd" && self.inventory.signing_key.is_absent();
+        Remedy::Restore {
+            needs_backup: !has_source && (!is_issued || lacks_signer),
+        }
+    }
+
+    /// Returns true if a node that has another cluster's keys is known to be one of this cluster.
+    fn belongs_here(&self, node: TriedNode<'a>) -> bool {
+        let is_foreign =
+            |file: &NeededFile| self.damage(node, file) == Some(Damage::OfAnotherCluster);
+        let mut trusting = node
+            .health
+            .files
+            .iter()
+            .filter(|file| file.trust.is_some() && file.damage.is_none());
+        !trusting.all(is_foreign)
+            || (node.member.is_worker() && node.is_registered(self.inventory) == Some(true))
+    }
+
+    fn remedy(&self, node: TriedNode<'a>, file: &'a NeededFile, damage: &Damage) -> Remedy<'a> {
+        let is_of_node = file.program == KUBELET || file.program == "containerd";
+        let copy = || self.source(node, file).map(Remedy::CopyFrom);
+        let is_serving_pair = file.path.with_extension("") == Path::new(HostFacts::KUBELET_SERVING);
+        match (&file.kind, damage) {
+            (FileKind::Program, _) => Remedy::ByHand(Chore::Reinstall),
+            (_, Damage::Closed { .. }) => Remedy::GiveToUser,
+            (FileKind::Data, _) => self
+                .replacement(node)
+                .unwrap_or(Remedy::ByHand(Chore::SaveData)),
+            (_, Damage::OfAnotherCluster) if !self.belongs_here(node) => {
+                Remedy::ByHand(Chore::ChooseCluster)
+            }
+            (
+                FileKind::Manifest | FileKind::CommonSettings | FileKind::OwnSettings,
+                Damage::Invalid(_),
+            ) => Remedy::ByHand(Chore::Correct),
+            _ if is_serving_pair => Remedy::Delete,
+            (FileKind::CommonSettings, _) if is_of_node => {
+                copy().unwrap_or(Remedy::ByHand(if file.path.starts_with("/usr") {
+                    Chore::Reinstall
+                } else {
+                    Chore::PutBack
+                }))
+            }
+            (FileKind::OwnSettings, _) if is_of_node => Remedy::ByHand(Chore::PutBack),
+            (FileKind::Authority, _) if is_of_node => copy().unwrap_or_else(|| {
+                if node.member.is_worker() {
+                    Remedy::ByHand(Chore::PutBack)
+                } else {
+                    self.restore(node, file)
+                }
+            }),
+            (FileKind::Kubeconfig | FileKind::CertificateWithKey, _) if is_of_node => {
+                self.credentials(node, file)
+            }
+            _ => self.restore(node, file),
+        }
+    }
+
+    /// A master can sign for its kubelet without any API, but that certificate is not renewed.
+    fn credentials(&self, node: TriedNode<'a>, file: &NeededFile) -> Remedy<'a> {
+        let has_api = node.is_registered(self.inventory).is_some();
+        let is_bootstrapped = node.member.is_worker()
+            || node.health.files.iter().any(|it| {
+                it.kind == FileKind::CertificateWithKey && self.damage(node, it).is_some()
+            });
+        match (has_api && is_bootstrapped, node.member.is_worker()) {
+            (true, _) => Remedy::Bootstrap,
+            (false, true) => Remedy::ByHand(Chore::WaitForApi),
+            (false, false) => self.restore(node, file),
+        }
+    }
+
+    /// Returns `None` unless the other members have a quorum by themselves.
+    fn replacement(&self, node: TriedNode<'a>) -> Option<Remedy<'a>> {
+        let (spec, view) = self
+            .inventory
+            .declared
+            .as_ref()
+            .zip(self.inventory.etcd.known())?;
+        let healthy = view.voters().filter(|it| it.is_healthy());
+        let (own, others): (Vec<_>, Vec<_>) =
+            healthy.partition(|it| is_listed_as(spec, node.member, it));
+        let is_healthy = !own.is_empty();
+        (others.len() * 2 > view.voters().count()).then_some(Remedy::ReplaceMember { is_healthy })
+    }
+}

@@ -1,0 +1,268 @@
+//! Tests of what `doctor` says about damaged hosts, and of what `doctor --fix` may do about it.
+
+use etcdha_examples::{POD, inventory, name, spec_of, view};
+use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
+use etcdha_inventory::programs::{
+    FrozenProcess, LintViolation, NodeHealth, Service, ServiceRole, ServiceState,
+};
+use etcdha_inventory::{Access, Fact, Inventory};
+use etcdha_manifest::lint::{Severity, all_rules};
+use etcdha_model::RefusalId;
+use etcdha_plan::{Action, Plan};
+
+use super::files::{Remedy, damaged_files};
+use crate::Options;
+use crate::commands::repair;
+use crate::examine::doctor::Examination;
+use crate::findings::{Danger, FindingId};
+use crate::request::RepairRequest;
+
+const CA: &str = "/etc/kubernetes/pki/etcd/ca.crt";
+const CERTIFICATE: &str = "/etc/kubernetes/pki/etcd/server.crt";
+const KEY: &str = "/etc/kubernetes/pki/etcd/server.key";
+const CONFIG: &str = "/var/lib/kubelet/config.yaml";
+const DATABASE: &str = "/var/lib/etcd/member/snap/db";
+
+fn file(path: &str, program: &str, kind: FileKind, keys: &[&str]) -> NeededFile {
+    let is_certificate = matches!(kind, FileKind::Authority | FileKind::Certificate);
+    NeededFile {
+        trust: is_certificate.then_some(Trust::Etcd),
+        keys: keys.iter().map(|key| (*key).to_owned()).collect(),
+        sha256: Some("0".repeat(64)),
+        ..NeededFile::new(path, program, kind)
+    }
+}
+
+fn healthy(members: u64) -> Inventory {
+    let listed = Vec::from_iter((1..=members).map(|number| (number, true)));
+    let mut inventory = inventory(&spec_of(members), view(&listed), POD);
+    for host in &mut inventory.hosts {
+        let own = host.name.as_str();
+        let kubelet = Service {
+            name: "kubelet".to_owned(),
+            role: ServiceRole::Kubelet,
+            state: ServiceState::Runs,
+            starts_at_boot: true,
+        };
+        host.health = Fact::Known(NodeHealth {
+            has_systemd: true,
+            files: vec![
+                file(CONFIG, "kubelet", FileKind::CommonSettings, &[]),
+                file(CA, "etcd", FileKind::Authority, &["ca"]),
+                file(CERTIFICATE, "etcd", FileKind::Certificate, &[own, "ca"]),
+                file(
+                    KEY,
+                    "etcd",
+                    FileKind::PrivateKey(CERTIFICATE.into()),
+                    &[own],
+                ),
+                file(DATABASE, "etcd", FileKind::Data, &[]),
+            ],
+            services: vec![kubelet],
+            ..NodeHealth::default()
+        });
+    }
+    inventory
+}
+
+fn first_node(inventory: &mut Inventory) -> &mut NodeHealth {
+    inventory.hosts[0].health.known_mut().unwrap()
+}
+
+fn on_first_node<'a>(inventory: &'a mut Inventory, path: &str) -> &'a mut NeededFile {
+    let mut files = first_node(inventory).files.iter_mut();
+    files.find(|file| file.path.to_str() == Some(path)).unwrap()
+}
+
+fn damaged_paths(inventory: &Inventory) -> Vec<String> {
+    let damaged = damaged_files(inventory).into_iter();
+    damaged
+        .map(|it| format!("{}:{}", it.node.name(), it.file.path.display()))
+        .collect()
+}
+
+fn examine(inventory: &Inventory) -> Examination {
+    Examination::of(inventory, inventory.declared.as_ref().unwrap(), &[])
+}
+
+fn automatic_commands(inventory: &Inventory) -> Vec<String> {
+    let found = examine(inventory);
+    let repairs = found.repairs(inventory, true).into_iter();
+    repairs
+        .flat_map(|it| it.commands)
+        .map(|it| it.to_string())
+        .collect()
+}
+
+fn plan(inventory: &Inventory, set_aside: bool) -> Result<Plan, RefusalId> {
+    let request = RepairRequest {
+        names: Vec::new(),
+        set_aside,
+    };
+    repair::plan(&request, &Options::default(), inventory).map_err(|refusal| refusal.id)
+}
+
+#[test]
+fn a_sound_cluster_has_nothing_to_repair() {
+    let inventory = healthy(3);
+    assert_eq!(damaged_paths(&inventory), [""; 0]);
+    assert_eq!(automatic_commands(&inventory), [""; 0]);
+    assert!(plan(&inventory, true).unwrap().is_empty());
+}
+
+#[test]
+fn only_the_file_of_another_cluster_is_blamed() {
+    for path in [CA, CERTIFICATE, KEY] {
+        let mut inventory = healthy(3);
+        on_first_node(&mut inventory, path).keys = vec!["other".to_owned()];
+        assert_eq!(damaged_paths(&inventory), [format!("m1:{path}")]);
+    }
+}
+
+#[test]
+fn a_bundle_of_two_cas_keeps_a_rotation_from_looking_like_damage() {
+    let mut inventory = healthy(3);
+    on_first_node(&mut inventory, CA)
+        .keys
+        .push("new".to_owned());
+    on_first_node(&mut inventory, CERTIFICATE).keys = vec!["m1".to_owned(), "new".to_owned()];
+    assert_eq!(damaged_paths(&inventory), [""; 0]);
+}
+
+#[test]
+fn a_damaged_configuration_is_copied_only_if_all_other_nodes_agree_on_it() {
+    let mut inventory = healthy(3);
+    on_first_node(&mut inventory, CONFIG).damage = Some(Damage::Zeros);
+    assert_eq!(
+        damaged_files(&inventory)[0].remedy,
+        Remedy::CopyFrom(&name(2))
+    );
+    assert_eq!(automatic_commands(&inventory), ["etcdha node repair m1"]);
+    let actions = Vec::from_iter(
+        plan(&inventory, false)
+            .unwrap()
+            .steps
+            .into_iter()
+            .map(|it| it.action),
+    );
+    assert!(
+        matches!(
+            actions[..],
+            [
+                Action::RemoveFile(_),
+                Action::CopyFromMaster(_),
+                Action::ReviveService(_)
+            ]
+        ),
+        "{actions:?}"
+    );
+
+    inventory.hosts[2].health.known_mut().unwrap().files[0].sha256 = Some("1".repeat(64));
+    assert_eq!(automatic_commands(&inventory), [""; 0]);
+    assert!(plan(&inventory, true).unwrap().is_empty());
+}
+
+#[test]
+fn a_file_that_a_person_has_edited_is_left_to_them() {
+    let mut inventory = healthy(3);
+    on_first_node(&mut inventory, CONFIG).damage = Some(Damage::Invalid("a tab".to_owned()));
+    assert_eq!(automatic_commands(&inventory), [""; 0]);
+    assert!(plan(&inventory, true).unwrap().is_empty());
+    let advice = examine(&inventory).in_order()[0].advice().unwrap();
+    assert!(
+        advice.starts_with("on m1, correct /var/lib/kubelet/config.yaml"),
+        "{advice}"
+    );
+}
+
+#[test]
+fn lost_data_is_replaced_only_from_a_quorum_of_others() {
+    for (members, expected) in [
+        (
+            3,
+            &[
+                "etcdha member remove m1 --allow-quorum-risk",
+                "etcdha member add m1",
+            ][..],
+        ),
+        (2, &[]),
+        (1, &[]),
+    ] {
+        let mut inventory = healthy(members);
+        on_first_node(&mut inventory, DATABASE).damage = Some(Damage::NotInUse);
+        assert_eq!(automatic_commands(&inventory), expected, "{members}");
+        assert!(plan(&inventory, true).unwrap().is_empty());
+    }
+}
+
+#[test]
+fn a_host_that_is_merely_unreachable_is_not_removed() {
+    let mut inventory = healthy(3);
+    inventory.etcd = Fact::Known(view(&[(1, true), (2, true), (3, false)]));
+    inventory.hosts[2].access = Fact::Known(Access::LoginFailed {
+        what: "timed out".to_owned(),
+        fix: String::new(),
+    });
+    inventory.hosts[2].health = Fact::NotCollected;
+    assert_eq!(automatic_commands(&inventory), [""; 0]);
+    let found = examine(&inventory);
+    let costly = Vec::from_iter(found.costly_commands().iter().map(|(it, _)| it.to_string()));
+    assert_eq!(costly, ["etcdha member replace m3"]);
+}
+
+#[test]
+fn a_kubelet_is_not_started_if_its_member_would_begin_an_empty_cluster() {
+    let mut inventory = healthy(1);
+    first_node(&mut inventory).services[0].state = ServiceState::Stopped;
+    inventory.hosts[0].process = Fact::Absent;
+    assert_eq!(plan(&inventory, false).unwrap().steps.len(), 1);
+
+    inventory.hosts[0].data.known_mut().unwrap().has_log = false;
+    let settings = &mut inventory.hosts[0].setup.known_mut().unwrap().settings;
+    settings.remove("initial-cluster-state");
+    settings.remove("initial-cluster");
+    assert_eq!(
+        plan(&inventory, false).err(),
+        Some(RefusalId::NewerDataLeft)
+    );
+    assert_eq!(automatic_commands(&inventory), [""; 0]);
+}
+
+#[test]
+fn the_lowest_broken_part_comes_first() {
+    let mut inventory = healthy(3);
+    on_first_node(&mut inventory, CERTIFICATE).damage = Some(Damage::CutShort);
+    let frozen = FrozenProcess {
+        program: "containerd".to_owned(),
+        pid: 7,
+        started: 1,
+    };
+    first_node(&mut inventory).frozen.push(frozen);
+    let found = examine(&inventory);
+    let ids = Vec::from_iter(found.in_order().iter().map(|it| it.id).take(2));
+    assert_eq!(ids, [FindingId::ProgramFrozen, FindingId::FilesDamaged]);
+}
+
+#[test]
+fn doctor_reports_every_rule_of_lint() {
+    for rule in all_rules() {
+        let mut inventory = healthy(3);
+        inventory.etcd = Fact::NotCollected;
+        inventory.lint = Fact::Known(vec![LintViolation {
+            rule: rule.id.to_owned(),
+            node: "m1".to_owned(),
+            place: "etcd.yaml:1".to_owned(),
+            message: "wrong".to_owned(),
+            fix: "correct it".to_owned(),
+        }]);
+        let found = examine(&inventory).findings;
+        let reported = found
+            .iter()
+            .find(|it| it.id == FindingId::LintRule(rule.id));
+        let expected = match rule.severity {
+            Severity::Error => Some(Danger::Warning),
+            Severity::Warning | Severity::Info => Some(Danger::Notice),
+        };
+        assert_eq!(reported.map(|it| it.danger), expected, "{}", rule.id);
+    }
+}

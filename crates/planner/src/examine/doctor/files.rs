@@ -1,0 +1,178 @@
+//! The rules of `doctor` for the files that the programs of a node need.
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::needed_files::{Damage, FileKind};
+use etcdha_model::{ClusterSpec, NodeName};
+
+use super::Examination;
+use crate::damage::files::{Chore, DamagedFile, Remedy, damaged_files};
+use crate::findings::{Danger, Finding, FindingId, Fix, Layer};
+use crate::request::{AddRequest, Backup, RemoveRequest, RepairRequest, WorkflowRequest};
+use crate::{Command, Request};
+
+impl Examination {
+    /// Adds one finding for each node and each kind of remedy. It replaces a finding about lost files,
+    /// which knows only of those that are missing.
+    pub(super) fn add_damaged_files(&mut self, inventory: &Inventory, spec: &ClusterSpec) {
+        let damaged = damaged_files(inventory);
+        for on_node in damaged.chunk_by(|one, other| one.node.name() == other.node.name()) {
+            let name = on_node[0].node.name();
+            let mut groups: Vec<Vec<&DamagedFile<'_>>> = Vec::new();
+            for file in on_node {
+                match groups
+                    .iter_mut()
+                    .find(|group| is_done_together(group[0].remedy, file.remedy))
+                {
+                    Some(group) => group.push(file),
+                    None => groups.push(vec![file]),
+                }
+            }
+            for group in groups {
+                let mut finding = describe(name, &group).with_advice(advice(spec, name, &group));
+                let is_restored = group
+                    .iter()
+                    .any(|it| matches!(it.remedy, Remedy::Restore { .. }));
+                let is_same =
+                    |it: &Finding| it.id == FindingId::FilesLost && it.node == finding.node;
+                if let Some(position) = self
+                    .findings
+                    .iter()
+                    .position(is_same)
+                    .filter(|_| is_restored)
+                {
+                    finding.danger = self.findings.remove(position).danger;
+                }
+                self.add(finding);
+            }
+        }
+    }
+}
+
+fn is_done_together(one: Remedy<'_>, other: Remedy<'_>) -> bool {
+    let needs_more = |remedy| matches!(remedy, Remedy::ByHand(_) | Remedy::ReplaceMember { .. });
+    one == other || (!needs_more(one) && !needs_more(other))
+}
+
+fn describe(name: &NodeName, files: &[&DamagedFile<'_>]) -> Finding {
+    let mut clauses: Vec<(String, Vec<String>)> = Vec::new();
+    let mut programs = Vec::new();
+    for DamagedFile { file, damage, .. } in files {
+        let (what, path) = (damage.to_string(), file.path.display().to_string());
+        match clauses.iter_mut().find(|(known, _)| *known == what) {
+            Some((_, paths)) => paths.push(path),
+            None => clauses.push((what, vec![path])),
+        }
+        if !programs.contains(&file.program.as_str()) {
+            programs.push(&file.program);
+        }
+    }
+    let clauses = clauses.iter().map(|(what, paths)| match &paths[..] {
+        [only] => format!("{only} {what}"),
+        _ => format!("each of {} {what}", paths.join(", ")),
+    });
+    let message = format!(
+        "{name}: {}, so {} can't start or work",
+        Vec::from_iter(clauses).join("; "),
+        programs.join(" and ")
+    );
+    let is_lost = |it: &&DamagedFile<'_>| {
+        it.damage == Damage::Missing && matches!(it.remedy, Remedy::Restore { .. })
+    };
+    let id = if files.iter().all(is_lost) {
+        FindingId::FilesLost
+    } else {
+        FindingId::FilesDamaged
+    };
+    let layer = programs
+        .iter()
+        .map(|program| Layer::of_program(program))
+        .min()
+        .unwrap_or(Layer::Kubelet);
+    let is_last_copy = files[0].remedy == Remedy::ByHand(Chore::SaveData);
+    let danger = if is_last_copy {
+        Danger::Critical
+    } else {
+        Danger::Warning
+    };
+    Finding::new(id, message)
+        .on(name.as_str())
+        .in_layer(layer)
+        .with_danger(danger)
+}
+
+fn advice(spec: &ClusterSpec, name: &NodeName, files: &[&DamagedFile<'_>]) -> Fix {
+    match files[0].remedy {
+        Remedy::ByHand(chore) => return by_hand(spec, name, chore, files[0]),
+        // `member replace` refuses a member that works. The copy that this gives up is lost already.
+        Remedy::ReplaceMember { is_healthy: true } => {
+            let command = Some(Command {
+                request: Request::Remove(RemoveRequest::new(name)),
+                allow_quorum_risk: true,
+            });
+            return Fix {
+                command,
+                ..Fix::default()
+            }
+            .followed_by(Request::Add(AddRequest::new(vec![name.clone()])));
+        }
+        Remedy::ReplaceMember { .. } => {
+            return Fix::request(Request::Replace {
+                old: name.clone(),
+                new: name.clone(),
+            });
+        }
+        _ => {}
+    }
+    let is_restored = |it: &&&DamagedFile<'_>| matches!(it.remedy, Remedy::Restore { .. });
+    if files.iter().find(is_restored).is_none() {
+        return Fix::request(Request::repair_of(name));
+    }
+    let needs_backup = files
+        .iter()
+        .any(|it| it.remedy == Remedy::Restore { needs_backup: true });
+    let backup = Backup {
+        needs_identity: true,
+        ..Backup::of(spec)
+    };
+    let restore = WorkflowRequest::RestoreFiles(needs_backup.then_some(backup));
+    // `restore` writes no file where one exists, and leaves the kubelet's certificate to the kubelet.
+    let is_gone = |it: &&DamagedFile<'_>| {
+        it.damage == Damage::Missing && it.file.kind != FileKind::CertificateWithKey
+    };
+    if files.iter().all(|it| is_restored(&it) && is_gone(it)) {
+        return Fix::request(restore);
+    }
+    Fix::request(Request::Repair(RepairRequest {
+        names: vec![name.clone()],
+        set_aside: true,
+    }))
+    .followed_by(restore)
+}
+
+fn by_hand(spec: &ClusterSpec, name: &NodeName, chore: Chore, first: &DamagedFile<'_>) -> Fix {
+    let (path, program) = (first.file.path.display(), &first.file.program);
+    let repair = Fix::request(Request::repair_of(name));
+    match chore {
+        Chore::Correct => repair.after(format!("on {name}, correct {path}")),
+        Chore::Reinstall => repair.after(format!(
+            "on {name}, install the same release of {program} again"
+        )),
+        Chore::PutBack => repair.after(format!("on {name}, put your own copy of {path} back")),
+        Chore::WaitForApi => repair.when("once an apiserver is ready"),
+        Chore::ChooseCluster => {
+            let restore = WorkflowRequest::restore(Backup::of(spec), &["--replace-running"]);
+            Fix::action(format!(
+                "if the masters were set up again by mistake, run kubeadm reset on them, then: {restore}; \
+                 if {name} should join this cluster instead, run kubeadm reset there, then: {}",
+                WorkflowRequest::Apply
+            ))
+        }
+        Chore::SaveData => {
+            let file = "rescued.db".to_owned();
+            let restore = WorkflowRequest::restore(Backup::in_file(&file), &["--replace-running"]);
+            Fix::request(WorkflowRequest::SaveSnapshot(file))
+                .when(format!("now, and before anything restarts etcd on {name}"))
+                .followed_by(restore)
+        }
+    }
+}

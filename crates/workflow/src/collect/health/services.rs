@@ -1,0 +1,172 @@
+//! Asks systemd about the services that a node should run, and finds its frozen processes.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::{Node, find_service, pod_log};
+use etcdha_host::processes;
+use etcdha_host::systemd::{self, LoadedUnit};
+use etcdha_inventory::Schedule;
+use etcdha_inventory::backup_files::KUBELET_CONFIG;
+use etcdha_inventory::programs::{FrozenProcess, KUBELET, Service, ServiceRole, ServiceState};
+use etcdha_manifest::frontend_job;
+use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::file_text;
+
+use super::Subject;
+use super::files::CONTAINERD_CONFIG;
+
+/// How far back a journal is searched for the reason of an exit.
+const JOURNAL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+const RUNTIMES: [&str; 2] = ["crio", "containerd"];
+
+/// The proxies that people put in front of apiservers, each with its configuration.
+const BALANCERS: [(&str, &str); 3] = [
+    ("haproxy", "/etc/haproxy/haproxy.cfg"),
+    ("nginx", "/etc/nginx/nginx.conf"),
+    ("keepalived", "/etc/keepalived/keepalived.conf"),
+];
+
+fn name_of(unit: &str) -> &str {
+    unit.strip_suffix(".service").unwrap_or(unit)
+}
+
+pub(super) fn observe(subject: &Subject<'_>) -> Result<Vec<Service>, FileError> {
+    if !subject.has_systemd {
+        return Ok(Vec::new());
+    }
+    let node = &subject.node;
+    let etcd = subject
+        .setup
+        .as_ref()
+        .and_then(|setup| setup.unit.as_deref());
+    let optional = [frontend_job::NAME, Schedule::TIMER, Schedule::FOLLOWER];
+    let mut names = Vec::from_iter(RUNTIMES.into_iter().chain([KUBELET]).chain(etcd));
+    names.extend(BALANCERS.map(|(name, _)| name).into_iter().chain(optional));
+    let units = systemd::loaded_units(&node.host, &names)?;
+    let find = |name: &str| {
+        units
+            .iter()
+            .find(|unit| name_of(&unit.name) == name_of(name))
+    };
+
+    let mut wanted = Vec::new();
+    if subject.needs_kubelet() {
+        let runtimes = RUNTIMES.into_iter().filter_map(find);
+        let in_use = runtimes.min_by_key(|unit| (unit.state.is_idle(), !unit.starts_at_boot));
+        wanted.extend(in_use.map(|unit| (unit, ServiceRole::Runtime)));
+        wanted.extend(find(KUBELET).map(|unit| (unit, ServiceRole::Kubelet)));
+    }
+    wanted.extend(etcd.and_then(find).map(|unit| (unit, ServiceRole::Etcd)));
+    // Whoever has disabled one of these does not want it to run.
+    let enabled = |name: &str| find(name).filter(|unit| unit.starts_at_boot);
+    wanted.extend(enabled(frontend_job::NAME).map(|unit| (unit, ServiceRole::Balancer)));
+    for (name, configuration) in BALANCERS {
+        if let Some(unit) = enabled(name)
+            && serves_api(subject, name, configuration)?
+        {
+            wanted.push((unit, ServiceRole::Balancer));
+        }
+    }
+    let jobs = [Schedule::TIMER, Schedule::FOLLOWER]
+        .into_iter()
+        .filter_map(enabled);
+    wanted.extend(jobs.map(|unit| (unit, ServiceRole::Backup)));
+
+    let describe = |(unit, role): (&LoadedUnit, ServiceRole)| {
+        Ok(Service {
+            name: name_of(&unit.name).to_owned(),
+            role,
+            state: state_of(node, unit)?,
+            starts_at_boot: unit.starts_at_boot,
+        })
+    };
+    wanted.into_iter().map(describe).collect()
+}
+
+/// A host may run such a program for other purposes too.
+fn serves_api(subject: &Subject<'_>, name: &str, configuration: &str) -> Result<bool, FileError> {
+    let text = file_text(
+        &subject
+            .node
+            .read(Path::new(configuration))?
+            .unwrap_or_default(),
+    );
+    let port = format!(":{}", subject.spec.apiserver.port);
+    let is_about_api = if name == "keepalived" {
+        text.contains("virtual_ipaddress")
+    } else {
+        text.contains(&port)
+    };
+    Ok(is_about_api && subject.spec.control_planes().next().is_some())
+}
+
+fn state_of(node: &Node, unit: &LoadedUnit) -> Result<ServiceState, FileError> {
+    if unit.is_frozen {
+        return Ok(ServiceState::Frozen);
+    }
+    if !unit.is_between_starts && !unit.state.is_idle() {
+        return Ok(ServiceState::Runs);
+    }
+    // A service that is stopped while it is busy is killed, and counts as failed.
+    if !unit.is_between_starts
+        && ["success", "signal", "timeout"].contains(&unit.state.result.as_str())
+    {
+        return Ok(ServiceState::Stopped);
+    }
+    let journal = systemd::journal(&node.host, &unit.name, SystemTime::now() - JOURNAL_AGE)?;
+    let message = pod_log::exit_of_service(&journal).join("; ");
+    let culprit = culprit(node, &unit.name, &message)?;
+    Ok(ServiceState::Exits { message, culprit })
+}
+
+/// Looks for the file that has what a service complains about.
+fn culprit(node: &Node, unit: &str, message: &str) -> Result<Option<PathBuf>, FileError> {
+    if message.contains("unknown service runtime.") {
+        return Ok(Some(CONTAINERD_CONFIG.into()));
+    }
+    if message.contains("failed to validate kubelet configuration") {
+        return Ok(Some(KUBELET_CONFIG.into()));
+    }
+    let Some(found) = find_service(node, Path::new(unit))? else {
+        return Ok(None);
+    };
+    let words = message.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
+    let flags = Vec::from_iter(words.filter(|word| word.starts_with('-') && word.len() > 3));
+    let mut files = found
+        .service
+        .unit_files
+        .iter()
+        .chain(&found.service.files)
+        .rev();
+    let has_flag = |text: &str| flags.iter().any(|flag| text.contains(flag));
+    Ok(files
+        .find(|file| has_flag(&file.text))
+        .map(|file| file.path.clone()))
+}
+
+pub(super) fn frozen(subject: &Subject<'_>) -> Result<Vec<FrozenProcess>, FileError> {
+    let mut programs = vec![KUBELET, "etcd", "kube-proxy", "kube-vip"];
+    programs.extend(RUNTIMES.into_iter().chain(BALANCERS.map(|(name, _)| name)));
+    programs.extend(Component::ALL.map(Component::name));
+    let found = processes::frozen(&subject.node.host)?
+        .into_iter()
+        .filter_map(|process| {
+            // nginx rewrites its command line to "nginx: worker process".
+            let first = process.argv.first()?.split([':', ' ']).next()?;
+            let has = |word: &str| process.argv.iter().any(|it| it == word);
+            let program = match first.rsplit('/').next()? {
+                "etcdha" if has("frontend") => frontend_job::NAME,
+                "etcdha" if has("follow") => name_of(Schedule::FOLLOWER),
+                name => programs.iter().find(|it| **it == name)?,
+            };
+            Some(FrozenProcess {
+                program: program.to_owned(),
+                pid: process.pid,
+                started: process.started,
+            })
+        });
+    Ok(found.collect())
+}
