@@ -8,7 +8,8 @@ use etcdha_model::{SSH_DESTINATION_FORMS, counted, is_ssh_destination};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
-    Trial, add_other_members, add_workers, finish, read_hosts, try_cluster_file,
+    Trial, add_other_members, add_workers, finish, read_despite_damage, read_hosts,
+    try_cluster_file,
 };
 use etcdha_workflow::ssh::complete_destinations;
 
@@ -102,7 +103,12 @@ pub(super) fn read(
         (hosts, _) => connect_hosts(hosts, session)?,
     };
     let (cluster, hosts) = paths_for(&file, &args.cluster, &hosts)?;
-    let mut reading = read_hosts(&hosts, &overrides(&cluster)).map_err(host_error)?;
+    let reading = if all_members {
+        read_despite_damage(&hosts, &session.hosts(), &overrides(&cluster))
+    } else {
+        read_hosts(&hosts, &overrides(&cluster))
+    };
+    let mut reading = reading.map_err(host_error)?;
     let credentials = args.user.as_ref().map(|user| user.0.clone());
     if all_members {
         block_on(add_other_members(

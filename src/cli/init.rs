@@ -393,7 +393,7 @@ pub(super) fn host_error(error: InitError) -> CliError {
             ))
         }
         InitError::Unsupported { fixes, .. } => fixes.iter().fold(usage, CliError::fix),
-        InitError::Manifest { .. } => usage,
+        InitError::Manifest { .. } | InitError::Damaged { .. } => usage,
         InitError::Disagree(contradictions) => {
             let lines: Vec<_> = contradictions.iter().map(ToString::to_string).collect();
             let is_same = |it: &Contradiction| matches!(it, Contradiction::SameHost { .. });

@@ -47,7 +47,13 @@ impl Api {
                 false
             })
         });
-        let best = kubeconfigs(kubeconfig, holders.map(|node| &node.name)).next();
+        let mut candidates = kubeconfigs(kubeconfig, holders.map(|node| &node.name)).peekable();
+        let first = candidates.peek().cloned();
+        // One master's copy may be damaged.
+        let best = candidates
+            .find(|files| files.load(&nodes).is_ok())
+            .or(first);
+        drop(candidates);
         let Some(files) = best else {
             // A host that did not answer may have the file.
             return unread.map_or(Ok(None), Err);

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use etcdha_host::{Host, HostPath, files};
 use etcdha_model::{CaFiles, ClusterSpec, MemberSpec};
-use etcdha_pki::inspect::first_certificate;
+use etcdha_pki::inspect::{covers, first_certificate};
 use etcdha_pki::key_beside;
 
 use super::error::InitError;
@@ -18,6 +18,18 @@ use super::etcd_pod::EtcdPodFacts;
 /// Why the file holds no certificate.
 fn adopt_names(member: &mut MemberSpec, pem: &[u8]) -> Result<(), String> {
     let certificate = first_certificate(pem).map_err(|error| error.to_string())?;
+    let is_own = member
+        .addresses()
+        .any(|it| covers(&certificate, &etcdha_model::Host::Ip(it)));
+    let others = certificate
+        .extensions
+        .names
+        .ip
+        .iter()
+        .filter(|it| !it.is_loopback());
+    if !is_own && others.count() > 0 && member.extra_names.is_empty() {
+        return Err("it is another host's certificate, so its names are left out".to_owned());
+    }
     let names = &certificate.extensions.names;
     let addresses = names.ip.iter().filter(|ip| {
         let known = member.addresses().any(|address| address == **ip);

@@ -40,6 +40,9 @@ pub enum InitError {
         /// What is wrong with it.
         error: ManifestError,
     },
+    /// A master's manifest is missing, is cut short, or describes another host.
+    #[error("{} is missing or damaged", path.display())]
+    Damaged { path: PathBuf },
     /// A manifest lacks a setting, or has one that a cluster file can't express.
     #[error("{}: {what}", path.display())]
     Unsupported {

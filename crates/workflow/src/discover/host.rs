@@ -1,5 +1,6 @@
 //! Reads a host that was set up by an installer or by hand.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -27,7 +28,10 @@ use crate::frontend;
 use crate::hosts::files::if_readable;
 
 /// Where the kubelet of a kubeadm host looks for static pods.
-const MANIFESTS: &str = "/etc/kubernetes/manifests";
+pub(super) const MANIFESTS: &str = "/etc/kubernetes/manifests";
+
+/// The texts that stand for damaged manifests, by their file names.
+pub(super) type Substitutes = BTreeMap<&'static str, String>;
 
 /// What was read from one or more hosts, and the resulting cluster.
 #[derive(Clone, Debug)]
@@ -101,7 +105,7 @@ pub fn read_damaged_host(host: &Host) -> Result<HostReading, InitError> {
     if !may_be_damaged || !stat::exists(host.path("/etc/kubernetes/scheduler.conf"))? {
         return result;
     }
-    let Some(etcd) = read_manifest(host, "etcd.yaml", &mut Vec::new())? else {
+    let Some(etcd) = read_manifest(host, "etcd.yaml", &Substitutes::new(), &mut Vec::new())? else {
         return result;
     };
     with_etcd(host, &etcd, &collect_hints(host, &overrides, None)?, true)
@@ -114,7 +118,10 @@ pub fn read_damaged_host(host: &Host) -> Result<HostReading, InitError> {
 /// [`InitError`], for example if two hosts contradict each other.
 pub fn read_hosts(hosts: &[Host], overrides: &Overrides) -> Result<HostReading, InitError> {
     let readings = hosts.iter().map(|host| read_any(host, overrides));
-    let readings = readings.collect::<Result<Vec<_>, _>>()?;
+    combine(readings.collect::<Result<_, _>>()?)
+}
+
+pub(super) fn combine(readings: Vec<HostReading>) -> Result<HostReading, InitError> {
     if !readings.iter().any(|reading| reading.has_etcd) {
         return Err(InitError::NoEtcd);
     }
@@ -196,11 +203,25 @@ fn use_defaults_without_kubernetes(spec: &mut ClusterSpec) {
 
 /// Reads a host with etcd, with a control plane, or with both.
 pub(super) fn read_any(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError> {
+    read_with(host, overrides, &Substitutes::new())
+}
+
+/// Like [`read_any`], with other contents for some of the manifests.
+pub(super) fn read_with(
+    host: &Host,
+    overrides: &Overrides,
+    substitutes: &Substitutes,
+) -> Result<HostReading, InitError> {
     let mut manifests = Vec::new();
-    let etcd = read_manifest(host, "etcd.yaml", &mut manifests)?;
-    let apiserver = read_manifest(host, "kube-apiserver.yaml", &mut manifests)?;
+    let mut read = |name| read_manifest(host, name, substitutes, &mut manifests);
+    let etcd = read("etcd.yaml")?;
+    let apiserver = read("kube-apiserver.yaml")?;
     let control_plane = match &apiserver {
-        Some(apiserver) => Some(control_plane(host, apiserver, &mut manifests)?),
+        Some(apiserver) => Some(control_plane(
+            host,
+            apiserver,
+            read("kube-controller-manager.yaml")?.as_ref(),
+        )?),
         None => None,
     };
     let mut hints = collect_hints(host, overrides, control_plane.as_ref())?;
@@ -311,18 +332,21 @@ struct Manifest {
 fn read_manifest(
     host: &Host,
     name: &str,
+    substitutes: &Substitutes,
     manifests: &mut Vec<PathBuf>,
 ) -> Result<Option<Manifest>, InitError> {
     let path = Path::new(MANIFESTS).join(name);
     let seen = host.path(&path);
-    let Some(bytes) = files::read_optional(&seen)? else {
-        return Ok(None);
+    let bytes = match substitutes.get(name) {
+        Some(text) => Some(text.clone().into_bytes()),
+        None => files::read_optional(&seen)?,
     };
+    let Some(bytes) = bytes else { return Ok(None) };
     let pod = StaticPod::parse(&bytes).map_err(|error| InitError::Manifest {
         path: seen.shown(),
         error,
     })?;
-    manifests.push(path);
+    manifests.extend((!substitutes.contains_key(name)).then_some(path));
     Ok(Some(Manifest {
         shown: seen.shown(),
         bytes,
@@ -333,15 +357,14 @@ fn read_manifest(
 fn control_plane(
     host: &Host,
     apiserver: &Manifest,
-    manifests: &mut Vec<PathBuf>,
+    manager: Option<&Manifest>,
 ) -> Result<ControlPlaneFacts, InitError> {
-    let manager = read_manifest(host, "kube-controller-manager.yaml", manifests)?;
     let admin_conf = files::read_optional(host.path(ADMIN_CONF))?;
     // It holds the administrator's key.
     let admin_conf = admin_conf.map(zeroize::Zeroizing::new);
     let mut facts = control_plane::read(&ControlPlaneFiles {
         apiserver: &apiserver.pod,
-        controller_manager: manager.as_ref().map(|manager| &manager.pod),
+        controller_manager: manager.map(|manager| &manager.pod),
         admin_conf: admin_conf.as_ref().map(|bytes| bytes.as_slice()),
     });
     if let Some(path) = facts.certificate.clone() {

@@ -5,6 +5,7 @@
 
 mod certificates;
 mod control_plane;
+mod damaged;
 pub mod empty_host;
 mod error;
 mod etcd_pod;
@@ -22,6 +23,7 @@ mod urls;
 mod workers;
 mod write;
 
+pub use damaged::read_despite_damage;
 pub use error::InitError;
 pub use host::{HostReading, finish, read_damaged_host, read_host, read_hosts};
 pub use merge::Contradiction;

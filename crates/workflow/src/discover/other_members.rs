@@ -8,12 +8,13 @@ use std::time::Duration;
 use etcdha_clients::etcd::{ClusterView, Credentials, MemberInfo, observe_all};
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::probe::resolve;
-use etcdha_host::{Host, Hosts, parallel_map};
+use etcdha_host::{Host, HostPath, Hosts, parallel_map};
 use etcdha_inventory::matching::MatchBy;
-use etcdha_model::EtcdSpec;
 use etcdha_model::{ClusterSpec, MemberId, MemberSpec, Scheme, Topology};
+use etcdha_model::{EtcdSpec, EtcdUrl};
 
-use super::host::{HostReading, read_any};
+use super::damaged::read_sound;
+use super::host::HostReading;
 use super::identity::{node_of, other_name};
 use super::merge::absorb_member;
 use super::overrides::Overrides;
@@ -23,6 +24,8 @@ use crate::hosts::stored_members::members_in;
 use crate::{Cluster, ssh};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The start of the name that a member has until its host is read.
+pub(super) const UNNAMED: &str = "unnamed-";
 
 /// Replaces the members from `--initial-cluster` with the listed ones, and logs in to each. Returns
 /// false if the members are not known, so that there may be more of them.
@@ -75,10 +78,18 @@ pub fn cluster_of_members(view: &ClusterView) -> Option<ClusterSpec> {
 /// the first member it names only that member.
 fn stored_members(reading: &HostReading) -> Option<Vec<MemberInfo>> {
     let database = reading.host.path(reading.spec.etcd.data_dir.join(DATABASE));
-    let stored = members_in(&database).ok()??.into_iter();
+    listed_in(&database)
+}
+
+pub(super) fn listed_in(database: &HostPath) -> Option<Vec<MemberInfo>> {
+    let stored = members_in(database).ok()??.into_iter();
     let listed = stored.map(|member| MemberInfo {
         id: MemberId(member.id),
-        name: member.name,
+        name: if member.name.is_empty() {
+            placeholder(&member.peer_urls)
+        } else {
+            member.name
+        },
         peer_urls: member
             .peer_urls
             .iter()
@@ -92,6 +103,20 @@ fn stored_members(reading: &HostReading) -> Option<Vec<MemberInfo>> {
         is_learner: member.is_learner,
     });
     Some(listed.collect::<Vec<_>>()).filter(|listed| !listed.is_empty())
+}
+
+/// Early releases of 3.5 don't write the name of a member that has joined later to their database.
+fn placeholder(peer_urls: &[String]) -> String {
+    let url = peer_urls
+        .first()
+        .and_then(|url| url.parse::<EtcdUrl>().ok());
+    let host = url.map(|url| url.host.bare()).unwrap_or_default();
+    format!("{UNNAMED}{}", host.replace(['.', ':'], "-"))
+}
+
+/// Returns true if the member's name may be that of its host.
+fn is_named_after_host(known: &MemberSpec, member: &MemberSpec) -> bool {
+    known.etcd_name.is_none() && !member.name.as_str().starts_with(UNNAMED)
 }
 
 fn read_members(reading: &mut HostReading, hosts: &Hosts, overrides: &Overrides) {
@@ -112,7 +137,8 @@ fn read_members(reading: &mut HostReading, hosts: &Hosts, overrides: &Overrides)
             Ok(other) => absorb_member(reading, index, other),
             Err(why) => {
                 let member = &mut reading.spec.members[index];
-                member.ssh = ssh::derive_destination(&known, member, known.etcd_name.is_none());
+                member.ssh =
+                    ssh::derive_destination(&known, member, is_named_after_host(&known, member));
                 reading.notes.push(format!(
                     "{} was not read, so check its name and ssh: {why}",
                     member.name
@@ -182,7 +208,7 @@ fn adopt_list(reading: &mut HostReading, listed: &[MemberInfo], overrides: &Over
     }
 }
 
-fn member_of(
+pub(super) fn member_of(
     spec: &ClusterSpec,
     host: &Host,
     info: &MemberInfo,
@@ -200,13 +226,13 @@ fn member_of(
 }
 
 /// Tries the member's name only if etcd's names are those of hosts, and then its address.
-fn read_member(
+pub(super) fn read_member(
     hosts: &Hosts,
     known: &MemberSpec,
     member: &MemberSpec,
     overrides: &Overrides,
 ) -> Result<HostReading, String> {
-    let ways = [known.etcd_name.is_none(), false].into_iter();
+    let ways = [is_named_after_host(known, member), false].into_iter();
     let mut destinations =
         Vec::from_iter(ways.filter_map(|by_name| ssh::derive_destination(known, member, by_name)));
     destinations.dedup();
@@ -222,7 +248,7 @@ fn read_member(
         };
         why = match host.login_error() {
             Some(error) => error.what.clone(),
-            None => match read_any(&host, overrides) {
+            None => match read_sound(&host, overrides) {
                 Ok(reading) if is_member(&reading) => return Ok(reading),
                 Ok(_) => format!("{destination} runs no member at {}", member.address),
                 Err(error) => error.to_string(),

@@ -4,6 +4,7 @@
 //! Invariant: a named file that can't be read is an error; a missing file on the search path is
 //! skipped.
 
+use etcdha_pki::inspect::{self, key_matches};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -122,6 +123,7 @@ fn tls(
     identity: Option<&(PathBuf, PathBuf)>,
     spec: Option<&Cluster>,
 ) -> Result<TlsMaterial, AccessError> {
+    let is_looked_up = cacert.is_none() && identity.is_none();
     let search = |spec: Option<&Cluster>| {
         let search_paths = SearchPaths::of(spec);
         let ca = match cacert {
@@ -132,7 +134,12 @@ fn tls(
             Some((cert, key)) => Some((files::read(cert)?, KeyFile::read(key)?)),
             None => search_paths.first_identity()?,
         };
-        Ok(TlsMaterial { ca, identity })
+        let found = TlsMaterial { ca, identity };
+        Ok(if is_looked_up {
+            search_paths.most_trusted(found)?
+        } else {
+            found
+        })
     };
     match (search(spec), spec) {
         (Err(AccessError::NoCa { .. }) | Ok(TlsMaterial { identity: None, .. }), Some(spec)) => {
@@ -208,6 +215,48 @@ impl SearchPaths {
         Err(AccessError::NoCa { looked })
     }
 
+    /// Returns what was found first, unless its parts don't fit together. One host may have damaged
+    /// files, or another cluster's, so the CA that has signed most of the pairs is taken then.
+    fn most_trusted(&self, first: TlsMaterial) -> Result<TlsMaterial, FileError> {
+        if first
+            .identity
+            .as_ref()
+            .is_none_or(|pair| is_signed_pair(pair, &first.ca))
+        {
+            return Ok(first);
+        }
+        let mut cas = Vec::new();
+        for path in &self.cas {
+            let Some(ca) = read_if_available(path)? else {
+                continue;
+            };
+            // A CA on the operator's own machine says which cluster is meant.
+            if cas.is_empty() && path.remote().is_none() {
+                return Ok(first);
+            }
+            cas.push(ca);
+        }
+        let mut pairs = Vec::new();
+        for (cert, key) in &self.identities {
+            let files = read_if_available(cert)?.zip(read_if_available(key)?);
+            pairs.extend(files.map(|(cert, pem)| (cert, KeyFile::of(key, pem))));
+        }
+        let signed = |ca: &Vec<u8>| pairs.iter().filter(|pair| is_signed_pair(pair, ca)).count();
+        // Of equal ones, this takes the last, which is the first on the search path.
+        let Some(ca) = cas.into_iter().rev().max_by_key(signed) else {
+            return Ok(first);
+        };
+        Ok(
+            match pairs.into_iter().find(|pair| is_signed_pair(pair, &ca)) {
+                Some(pair) => TlsMaterial {
+                    ca,
+                    identity: Some(pair),
+                },
+                None => first,
+            },
+        )
+    }
+
     fn first_identity(&self) -> Result<Option<Identity>, AccessError> {
         for (cert, key) in &self.identities {
             if let (Some(cert), Some(pem)) = (read_if_available(cert)?, read_if_available(key)?) {
@@ -216,6 +265,18 @@ impl SearchPaths {
         }
         Ok(None)
     }
+}
+
+/// Returns true if a certificate belongs to its key, and one of these CAs has issued it.
+fn is_signed_pair((cert, key): &Identity, ca: &[u8]) -> bool {
+    let (Ok(chain), Ok(bundle)) = (inspect::certificates(cert), inspect::certificates(ca)) else {
+        return false;
+    };
+    let key_file = inspect::read(&key.pem);
+    let pair = chain.split_first().zip(key_file.private_keys().next());
+    pair.is_some_and(|((leaf, intermediates), key)| {
+        key_matches(leaf, key) != Some(false) && leaf.is_trusted_by(&bundle, intermediates)
+    })
 }
 
 /// Reads a file if it exists. An unreachable host is skipped: another may have the same files.
