@@ -60,7 +60,7 @@ fn the_command_line_has_no_guards() {
 fn no_finding_spells_a_command() {
     let planner = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/planner/src");
     let tree = etcdha::cli::tree();
-    let commands = Vec::from_iter(tree.get_subcommands().map(|it| it.get_name()));
+    let commands = Vec::from_iter(tree.get_subcommands().map(clap::Command::get_name));
     let folders = ["damage", "examine", "findings", "loss"];
     let mut found = folders.map(|it| rust_files(&planner.join(it))).concat();
     // The help texts of the metrics are no advice.

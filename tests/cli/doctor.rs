@@ -36,6 +36,26 @@ fn a_saved_inventory_is_examined_without_its_cluster() {
     assert_eq!(examine(&from_windows), found);
 }
 
+/// The apiserver still has another cluster's CA in memory, and the CA's key has been deleted.
+#[test]
+fn a_rejected_certificate_is_not_blamed_on_the_balancer() {
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/inventories/ca-key-deleted.json");
+    let found = examine(&fs::read_to_string(path).unwrap());
+    assert!(
+        found.contains("m1: /etc/kubernetes/pki/ca.key does not exist"),
+        "{found}"
+    );
+    assert!(
+        found.contains("fix: the apiserver rejects their certificates"),
+        "{found}"
+    );
+    assert!(
+        !found.contains("load balancer or") && !found.contains("firewalls"),
+        "{found}"
+    );
+}
+
 #[test]
 fn another_file_gets_one_error_that_says_what_was_found() {
     let saved = saved();
@@ -87,7 +107,10 @@ fn every_kind_of_advice_is_a_valid_command_line() {
         },
         Request::Promote(promotion),
         Request::Add(AddRequest::new(names())),
-        Request::Remove(RemoveRequest::new("m1")),
+        Request::Remove(RemoveRequest {
+            keep_apiservers: true,
+            ..RemoveRequest::new("m1")
+        }),
         Request::Clean(RemoveRequest::new("m1")),
         Request::Replace {
             old: "m1".parse().unwrap(),
@@ -95,9 +118,33 @@ fn every_kind_of_advice_is_a_valid_command_line() {
         },
         Request::Repoint(RepointRequest::new(ServerSelection::All)),
     ];
+    let repair = Request::Repair(RepairRequest {
+        names: names(),
+        set_aside: true,
+    });
+    let others = others
+        .into_iter()
+        .chain(workflows().into_iter().map(Request::from))
+        .chain([repair]);
+    let pausing = pausing.map(|request| (request, true));
+    for (request, allow_quorum_risk) in pausing
+        .into_iter()
+        .chain(others.map(|request| (request, false)))
+    {
+        let command = Command {
+            request,
+            allow_quorum_risk,
+        };
+        let words = [vec!["etcdha".to_owned()], command.arguments()].concat();
+        let parsed = tree().try_get_matches_from(words);
+        parsed.unwrap_or_else(|error| panic!("{command}: {error}"));
+    }
+}
+
+fn workflows() -> Vec<WorkflowRequest> {
     let backup = Backup::with_files;
     let flags = |flags: &[&str]| flags.iter().map(|flag| (*flag).to_owned()).collect();
-    let workflows = [
+    vec![
         WorkflowRequest::Apply,
         WorkflowRequest::RestoreFiles(None),
         WorkflowRequest::RestoreFiles(Some(backup())),
@@ -132,26 +179,5 @@ fn every_kind_of_advice_is_a_valid_command_line() {
         WorkflowRequest::Resume,
         WorkflowRequest::Undo,
         WorkflowRequest::Abandon,
-    ];
-    let repair = Request::Repair(RepairRequest {
-        names: names(),
-        set_aside: true,
-    });
-    let others = others
-        .into_iter()
-        .chain(workflows.map(Request::from))
-        .chain([repair]);
-    let pausing = pausing.map(|request| (request, true));
-    for (request, allow_quorum_risk) in pausing
-        .into_iter()
-        .chain(others.map(|request| (request, false)))
-    {
-        let command = Command {
-            request,
-            allow_quorum_risk,
-        };
-        let words = [vec!["etcdha".to_owned()], command.arguments()].concat();
-        let parsed = tree().try_get_matches_from(words);
-        parsed.unwrap_or_else(|error| panic!("{command}: {error}"));
-    }
+    ]
 }

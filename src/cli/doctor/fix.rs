@@ -134,7 +134,7 @@ pub(super) fn run(
         let mut repairs = found.repairs(&inventory, has_backup).into_iter();
         let is_recent = last_change.is_some_and(|at| at.elapsed() < PASSING);
         let next = repairs
-            .find(|it| !tried.contains(&attempt_of(it)) && !(is_recent && it.may_be_passing()));
+            .find(|it| !(tried.contains(&attempt_of(it)) || (is_recent && it.may_be_passing())));
         match next {
             Some(repair) => {
                 tried.push(attempt_of(&repair));
@@ -152,7 +152,7 @@ pub(super) fn run(
                 std::thread::sleep(INTERVAL);
             }
             None if found.may_be_explained_soon() && start.elapsed() < PASSING => {
-                std::thread::sleep(INTERVAL)
+                std::thread::sleep(INTERVAL);
             }
             None => {
                 for (command, cost) in found.costly_commands() {
@@ -190,7 +190,7 @@ fn carry_out(
     ));
     for (index, command) in repair.commands.iter().enumerate() {
         let mut arguments = args.arguments(command, inventory);
-        let shown = Vec::from_iter(arguments.iter().map(|it| etcdha_model::shell_word(it)));
+        let shown = Vec::from_iter(arguments.iter().map(etcdha_model::shell_word));
         output.note(format!("$ etcdha {}", sanitize(&shown.join(" "))));
         // The second plan depends on what the first one changes.
         if args.dry_run && index > 0 {

@@ -101,7 +101,7 @@ pub(super) fn run(args: &RepairArgs, session: &Session, output: &Output) -> Outc
                 .note("Nothing to do: this command can repair nothing there. Next: etcdha doctor");
         }
         Changed::Applied(_) => {
-            output.note("The steps are done. To see whether all works: etcdha doctor")
+            output.note("The steps are done. To see whether all works: etcdha doctor");
         }
     }
     Ok(ExitCode::Done)

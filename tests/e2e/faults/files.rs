@@ -168,7 +168,8 @@ fn damaged(cluster: &Cluster, name: &str, path: &str, what: &str, script: &str) 
     ));
     case.break_gently = Some(with_other_file(gently));
     case.may_be_harmless = true;
-    case.disturbs = path.contains("/manifests");
+    // An apiserver reads its CAs again by itself, and takes a while to notice that they are back.
+    case.disturbs = path.contains("/manifests") || path.ends_with("ca.crt");
     case.loses_data = is_data;
     // Only the package has a program, and a single member has no other copy of its data.
     let is_program = path.contains("/bin/") && what != "is unreadable";

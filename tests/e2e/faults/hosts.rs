@@ -40,7 +40,7 @@ fn powered_off(name: &str) -> Case {
     );
     let host = name.to_owned();
     case.undo = Some(Box::new(move |cluster| {
-        cluster.host(&host).power_on().unwrap()
+        cluster.host(&host).power_on().unwrap();
     }));
     case.for_a_person()
 }

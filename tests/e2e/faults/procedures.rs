@@ -125,10 +125,12 @@ fn kubeadm_join(name: &str) -> Vec<Case> {
             let (node, key) = printed.trim().split_once('\n').unwrap();
             let variables =
                 format!("node='{node}'; master=\"$node --control-plane --certificate-key {key}\"");
-            shell(
-                cluster.host(&host),
-                &format!("kubeadm reset --force; {variables}; {script}"),
-            );
+            // On a master, the endpoint's name leads to its own apiserver, which the reset ends.
+            let detour = format!("cp /etc/hosts /root/hosts; sed -n 's/^[0-9.]*\\(.*api.kubernetes\\)/{}\\1/; p' /root/hosts >/etc/hosts", cluster.host(other).address());
+            shell(cluster.host(&host), "kubeadm reset --force");
+            shell(cluster.host(other), &format!("kubectl --kubeconfig /etc/kubernetes/admin.conf delete node {host}"));
+            let script = format!("{detour}; {variables}; {script}; cat /root/hosts >/etc/hosts");
+            shell(cluster.host(&host), &script);
         };
         let what = format!("kubeadm join has stopped after {step}");
         let mut case = Case::new(name, what, &["member", "set up"], run).with_loss_of_data();

@@ -159,5 +159,5 @@ fn faults_are_ranked_and_an_alert_fires() {
     for name in ["e2", "e3"] {
         shell(hosts.host(name), "systemctl stop etcd");
     }
-    assert_has(&etcdha(hosts, 5, "doctor"), "on e2: systemctl start");
+    assert_has(&etcdha(hosts, 5, "doctor"), "etcdha node repair e2");
 }

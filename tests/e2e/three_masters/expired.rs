@@ -31,7 +31,7 @@ fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
     }
     shell(masters.host("w1"), "systemctl restart kubelet");
     let index = Guide::read("emergency/README.md");
-    etcdha(masters, 1, &index.command("status"));
+    etcdha(masters, 1, "status");
     assert_has(
         &etcdha(masters, 3, "certs renew-ca --yes"),
         "[certificates-expired]",
@@ -41,7 +41,7 @@ fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
     if pod == "leaves" {
         assert_has(&etcdha(masters, 3, reset), "etcdha certs check");
     }
-    let report = etcdha(masters, 5, &index.command("doctor"));
+    let report = etcdha(masters, 5, &index.command("doctor").replace(" --fix", ""));
     assert!(
         report
             .split("fix: ")

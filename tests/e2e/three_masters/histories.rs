@@ -109,11 +109,8 @@ fn nodes_that_have_joined_after_the_snapshot_come_back() {
     // This is the state in which a restore of an earlier release left the worker.
     masters.kubectl("m1").run(&words("delete node w1")).unwrap();
     assert_has(&masters.what_fails(), "w1 to read its Node");
-    assert_has(
-        &etcdha(masters, 5, "status"),
-        "on w1: systemctl restart kubelet",
-    );
-    shell(masters.host("w1"), "systemctl restart kubelet");
+    assert_has(&etcdha(masters, 5, "status"), "etcdha node repair w1");
+    etcdha(masters, 0, "node repair w1 --yes");
     masters.assert_works();
 }
 

@@ -81,23 +81,7 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
                 ],
             )
         }
-        Id::LintRule("M024" | "M025") => always(Id::PlainHttp),
-        Id::LintRule("M003") => always(Id::ManifestCopied),
-        Id::LintRule("M016") => always(Id::DataInContainer),
-        Id::LintRule("M068") => always(Id::ForceNewCluster),
-        Id::LintRule("M074") => always(Id::CertificateRule(Rule::Expired)),
-        Id::LintRule("M075") => always(Id::CertificateRule(Rule::ExpiresSoon)),
-        Id::LintRule(_) => linked(
-            Link::IfUrgent,
-            &[
-                Id::FilesLost,
-                Id::FilesDamaged,
-                Id::ManifestInvalid,
-                Id::MemberFault,
-                Id::ComponentExits,
-                Id::ServiceExits,
-            ],
-        ),
+        Id::LintRule(rule) => causes_of_lint(rule),
         Id::ApiserverDown => [
             same_subject(&POD_FAULTS),
             same_subject(&[Id::HostUnreachable, Id::MemberDown]),
@@ -127,6 +111,31 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
         Id::NoDrill => always(Id::NoSchedule),
         _ => Vec::new(),
     }
+}
+
+/// Some rules of `lint` find what a finding of its own says too. The others may follow from damage.
+fn causes_of_lint(rule: &str) -> Vec<(FindingId, Link)> {
+    use FindingId as Id;
+    let same = match rule {
+        "M024" | "M025" => Id::PlainHttp,
+        "M003" => Id::ManifestCopied,
+        "M016" => Id::DataInContainer,
+        "M068" => Id::ForceNewCluster,
+        "M074" => Id::CertificateRule(Rule::Expired),
+        "M075" => Id::CertificateRule(Rule::ExpiresSoon),
+        _ => {
+            let damage = [
+                Id::FilesLost,
+                Id::FilesDamaged,
+                Id::ManifestInvalid,
+                Id::MemberFault,
+                Id::ComponentExits,
+                Id::ServiceExits,
+            ];
+            return damage.map(|id| (id, Link::IfUrgent)).into();
+        }
+    };
+    vec![(same, Link::Always)]
 }
 
 impl Link {

@@ -275,6 +275,11 @@ impl Request {
             Self::Remove(remove) => {
                 let mut words: Vec<String> = with_names("member remove", &[]);
                 words.push(remove.who.clone());
+                words.extend(
+                    remove
+                        .keep_apiservers
+                        .then(|| "--keep-apiservers".to_owned()),
+                );
                 words
             }
             Self::Clean(clean) => {

@@ -173,7 +173,7 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
     let name = &member.name;
     let data_dir = facts.data_dir.display();
     let is_down = facts.runs == Some(false);
-    let repair = || Fix::request(Request::repair_of(name));
+
     let start = facts
         .unit
         .as_deref()
@@ -223,23 +223,8 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
     if let Some(found) = wrong_release(facts) {
         return Some(found);
     }
-    if let Some((host, address)) = facts
-        .trouble
-        .outdated_name
-        .as_ref()
-        .filter(|_| facts.runs == Some(true))
-    {
-        let cause = format!(
-            "its peers call it {host}, and the host no longer has that name's address {address}"
-        );
-        let action = format!(
-            "give {host} the address {} in DNS, or in /etc/hosts of every member",
-            member.address
-        );
-        return Some((cause, Remedy::of(Fix::action(action))));
-    }
     match (&facts.trouble.failure, facts.runs) {
-        (_, Some(true)) => Some((RUNS_IN_SILENCE.to_owned(), Remedy::Unknown)),
+        (_, Some(true)) => Some(while_running(member, facts)),
         (Some(failure), _) => {
             let remedy = if DAMAGE.iter().any(|phrase| failure.contains(phrase)) {
                 Remedy::Rebuild
@@ -248,31 +233,42 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
             };
             Some((format!("etcd has exited with: {failure}"), remedy))
         }
-        (None, _) if facts.trouble.is_stopped => {
-            let cause = format!(
-                "{} is stopped",
-                facts.unit.as_deref().unwrap_or("the kubelet")
-            );
-            Some((
-                cause,
-                Remedy::of(if facts.may_start {
-                    repair()
-                } else {
-                    Fix::action(start?)
-                }),
-            ))
-        }
-        (None, _) => is_down.then(|| {
-            (
-                "etcd does not run, and has logged no reason".to_owned(),
-                if facts.may_start {
-                    Remedy::of(repair())
-                } else {
-                    Remedy::Unknown
-                },
-            )
-        }),
+        (None, _) => without_failure(member, facts, start),
     }
+}
+
+fn while_running(member: &MemberSpec, facts: &Facts) -> (String, Remedy) {
+    let Some((host, address)) = &facts.trouble.outdated_name else {
+        return (RUNS_IN_SILENCE.to_owned(), Remedy::Unknown);
+    };
+    let cause = format!(
+        "its peers call it {host}, and the host no longer has that name's address {address}"
+    );
+    let action = format!(
+        "give {host} the address {} in DNS, or in /etc/hosts of every member",
+        member.address
+    );
+    (cause, Remedy::of(Fix::action(action)))
+}
+
+/// `start` says how a person starts the member, for a host on which etcdha may not.
+fn without_failure(
+    member: &MemberSpec,
+    facts: &Facts,
+    start: Option<String>,
+) -> Option<(String, Remedy)> {
+    let repair = facts
+        .may_start
+        .then(|| Fix::request(Request::repair_of(&member.name)));
+    if facts.trouble.is_stopped {
+        let cause = format!(
+            "{} is stopped",
+            facts.unit.as_deref().unwrap_or("the kubelet")
+        );
+        return Some((cause, Remedy::of(repair.or(start.map(Fix::action))?)));
+    }
+    let cause = "etcd does not run, and has logged no reason".to_owned();
+    (facts.runs == Some(false)).then(|| (cause, repair.map_or(Remedy::Unknown, Remedy::of)))
 }
 
 fn lost_address(member: &MemberSpec, address: IpAddr) -> (String, Remedy) {

@@ -132,11 +132,28 @@ fn full_disk(node: TriedNode<'_>) -> Option<Finding> {
     )
 }
 
-/// The cluster file may be ahead of the cluster, so only a Node shows that a host was set up once.
+/// The cluster file may be ahead of the cluster, so only a Node or a manifest shows that a host was set up once.
 fn not_set_up(inventory: &Inventory, spec: &ClusterSpec, node: TriedNode<'_>) -> Option<Finding> {
     let name = node.name();
-    if node.is_registered(inventory) != Some(true) || inventory.has_unfinished_run() {
-        return None;
+    let is_registered = node
+        .is_registered(inventory)
+        .filter(|_| !inventory.has_unfinished_run())?;
+    let has_apiserver = node
+        .host
+        .pods
+        .known()
+        .is_some_and(|master| !master.pods.is_empty());
+    if !is_registered {
+        let message = format!(
+            "{name} has the manifests of a master, but is not set up, as after a kubeadm join that has failed"
+        );
+        let finding =
+            Finding::new(FindingId::NodeNotSetUp, message).with_request(WorkflowRequest::Apply);
+        let mut voters = inventory.etcd.known()?.voters();
+        let lacks_vote = node.member.roles.contains(&Role::Etcd)
+            && !voters.any(|it| is_listed_as(spec, node.member, it));
+        let is_half_joined = has_apiserver && (!node.health.has_joined || lacks_vote);
+        return (is_half_joined && node.health.has_systemd).then_some(finding);
     }
     let has_kubelet = node
         .health
@@ -157,15 +174,17 @@ fn not_set_up(inventory: &Inventory, spec: &ClusterSpec, node: TriedNode<'_>) ->
         .iter()
         .any(|it| is_listed_as(spec, node.member, it))
         || view.foreign().next().is_some();
-    let has_apiserver = node
-        .host
-        .pods
-        .known()
-        .is_some_and(|master| !master.pods.is_empty());
+
     (node.member.roles.contains(&Role::Etcd) && has_apiserver && !is_listed).then(|| {
         let message = format!("{name} is a master, but etcd does not list its member");
-        Finding::new(FindingId::MemberRemoved, message)
-            .with_request(Request::Add(AddRequest::new(vec![name.clone()])))
+        let add = Request::Add(AddRequest::new(vec![name.clone()]));
+        // The removal stops what is left of the member, and sets its data aside.
+        let removal = RemoveRequest {
+            keep_apiservers: true,
+            ..RemoveRequest::new(name)
+        };
+        let fix = Fix::request(Request::Remove(removal)).followed_by(add);
+        Finding::new(FindingId::MemberRemoved, message).with_advice(fix)
     })
 }
 
@@ -229,10 +248,19 @@ fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
         };
         let names = some_of(failed.iter().map(|(node, _)| node.name().as_str()));
         let host = &server.host;
+        let is_rejected = matches!(why, RequestFailure::Failed(why) if why.contains("answers 401"));
         let (why, action) = match why {
             RequestFailure::Unresolved => (
                 format!("{host} does not resolve there"),
                 format!("on {names}, give {host} its address again, in DNS or in /etc/hosts"),
+            ),
+            // The way is open, so neither a balancer nor a firewall is to blame.
+            RequestFailure::Failed(why) if is_rejected => (
+                why.clone(),
+                format!(
+                    "the apiserver rejects their certificates. It takes a minute to read a CA file that was put back; if this lasts, see {}",
+                    WorkflowRequest::CheckCertificates
+                ),
             ),
             RequestFailure::Failed(why) if owner.is_some() => (
                 why.clone(),
@@ -250,7 +278,7 @@ fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
         let mut finding = Finding::new(FindingId::EndpointFails, message);
         let is_front_end =
             spec.frontend.vip.is_some() && spec.control_plane_endpoint().as_ref() == Some(server);
-        finding.fix = Some(if is_front_end {
+        finding.fix = Some(if is_front_end && !is_rejected {
             Fix::request(WorkflowRequest::InstallFrontEnd)
         } else {
             Fix::action(action)

@@ -79,7 +79,7 @@ impl Examination {
 
     fn allows(&self, request: &Request, inventory: &Inventory, has_backup: bool) -> bool {
         match request {
-            // A removal is advised without a condition only for a member that has no data on a disk.
+            // A removal is advised without a condition only for a member that has no data, or has left already.
             Request::Repair(_)
             | Request::Restart { .. }
             | Request::Defragment { .. }

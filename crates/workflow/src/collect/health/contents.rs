@@ -19,7 +19,7 @@ pub(super) fn of_text(bytes: &[u8]) -> Option<Damage> {
 }
 
 /// Returns the damage of a text that can't be used. Programs and editors end a file with a line break.
-pub(super) fn unusable(bytes: &[u8], why: impl ToString) -> Damage {
+pub(super) fn unusable(bytes: &[u8], why: impl std::fmt::Display) -> Damage {
     if bytes.ends_with(b"\n") {
         Damage::Invalid(why.to_string())
     } else {
@@ -95,7 +95,7 @@ pub(super) fn keys_in(
         match (&item.material, kind) {
             (Material::Certificate(_), FileKind::PrivateKey(_)) => {}
             (Material::Certificate(certificate), _) => {
-                keys.extend(keys_of(certificate, authorities))
+                keys.extend(keys_of(certificate, authorities));
             }
             (Material::PublicKey(key), _) => keys.push(digest_of(key)),
             (Material::PrivateKey(key), _) => {

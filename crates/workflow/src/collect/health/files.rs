@@ -342,7 +342,7 @@ impl Listing<'_> {
         {
             match file.damage {
                 Some(Damage::Missing | Damage::Empty) if !has_lost_settings() => {
-                    drop(self.files.pop())
+                    self.files.pop();
                 }
                 None if may_be_cut && has_lost_settings() => file.damage = Some(Damage::CutShort),
                 _ => {}

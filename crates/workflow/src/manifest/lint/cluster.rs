@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use super::host::{HostRoot, gather};
 use crate::Cluster;
-use crate::hosts::etcd_service;
+use crate::hosts::etcd_service::{self, FoundEtcdService};
 
 /// These rules would take a member whose manifest was not read for one that does not exist.
 const NEED_ALL_MEMBERS: [&str; 2] = ["M087", "M097"];
@@ -77,8 +77,8 @@ fn read(spec: &Cluster, member: &MemberSpec) -> Result<(Vec<LintFile>, Vec<Findi
     let mut findings = report.findings;
     if member.roles.contains(&Role::Etcd)
         && !spec.is_static_pod(member)
-        && let Some(found) =
-            etcd_service::find(&node, &spec.etcd.service.unit)?.filter(|it| it.is_configured())
+        && let Some(found) = etcd_service::find(&node, &spec.etcd.service.unit)?
+            .filter(FoundEtcdService::is_configured)
     {
         for mut finding in lint_service(&found.etcd).unwrap_or_default() {
             finding.location.file = format!("{}:{}", member.name, finding.location.file);
