@@ -81,6 +81,15 @@ fn repair(shape: Shape, chosen: &[&str]) {
 }
 
 #[test]
+fn a_healthy_cluster_gets_no_warning_in_50_runs() {
+    let cluster = Cluster::start(Shape::ThreeMasters);
+    for run in 1..=50 {
+        let output = cluster.etcdha(&cluster::DOCTOR);
+        assert!(output.status.success(), "run {run}: {}", output.stdout);
+    }
+}
+
+#[test]
 fn each_damaged_file_of_a_single_master_and_its_worker_is_named() {
     diagnose_all_files(Shape::OneMaster, &["m1", "w1"]);
 }
