@@ -160,7 +160,10 @@ impl Link {
 fn depends_on(effect: &Finding, cause: &Finding) -> bool {
     let (of_cause, of_effect) = (cause.id.nature(), effect.id.nature());
     let is_below = (cause.layer, of_cause) < (effect.layer, of_effect);
-    // A symptom only explains what lies in a higher layer.
+    // A symptom only explains what lies in a higher layer, and no exit with an error of its own.
+    if of_cause == Nature::Symptom && effect.id == FindingId::ComponentExits {
+        return false;
+    }
     let can_explain =
         of_cause < Nature::Symptom || (of_cause == Nature::Symptom && cause.layer < effect.layer);
     if !is_below
