@@ -69,7 +69,7 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     reinstall(m1);
     let advice = masters.run_expecting(5, &["status"]).stdout;
     assert!(
-        advice.contains("as a master again: etcdha apply"),
+        advice.contains("holds no member's data; fix: etcdha apply"),
         "{advice}"
     );
     let apply = Guide::read("emergency/master-died.md").confirmed("apply");
