@@ -46,7 +46,7 @@ impl Session {
         }
     }
 
-    /// The session of a command that this one runs. It reads the receipts anew, and nobody has to log in
+    /// The session of a command that this one runs. It reads the receipts again, and nobody has to log in
     /// again.
     pub(super) fn nested(&self, flags: GlobalArgs, invocation: Invocation, state: PathBuf) -> Self {
         Self {

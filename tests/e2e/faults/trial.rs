@@ -103,7 +103,7 @@ fn is_discovered(cluster: &Cluster, case: &Case) -> Result<()> {
     }
     let output = cluster.etcdha(&line);
     let text = fs::read_to_string(file).with_context(|| format!("discover: {}", output.stderr))?;
-    // A master that was reset is no member any more.
+    // A master that was reset is no longer a member.
     for name in members
         .iter()
         .filter(|name| is_fit(name) || members.len() == 1)
