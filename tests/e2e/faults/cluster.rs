@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, process};
 
 use etcdha_testbed::{Host, Output, capture, wait};
+use tempfile::TempDir;
 
 use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
@@ -19,7 +20,7 @@ pub(super) const DOCTOR: [&str; 3] = ["doctor", "--ignore", "N010"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
-    /// kubeadm's master behind a haproxy, with a worker, a schedule and an encrypted backup.
+    /// kubeadm's master behind a haproxy, with a worker, a continuous backup, and one saved by hand.
     OneMaster,
     /// What `apply` makes of kubeadm's master, with a worker. It has no backup.
     ThreeMasters,
@@ -29,6 +30,14 @@ pub(super) enum Shape {
 
 impl Shape {
     pub(super) const ALL: [Self; 3] = [Self::OneMaster, Self::ThreeMasters, Self::PlainEtcd];
+
+    fn set_up(self) -> Masters {
+        match self {
+            Self::OneMaster => one_master(),
+            Self::ThreeMasters => three_masters(),
+            Self::PlainEtcd => plain_etcd(),
+        }
+    }
 
     pub(super) fn nodes(self) -> &'static [&'static str] {
         match self {
@@ -47,20 +56,27 @@ pub(super) struct Cluster {
     pub(super) hosts: Masters,
     pub(super) shape: Shape,
     /// Holds the files of another cluster of the same kind.
-    other: PathBuf,
+    other: TempDir,
     /// True after a case that nobody has repaired.
     is_given_up: Cell<bool>,
 }
 
 impl Cluster {
     pub(super) fn start(shape: Shape) -> Self {
-        let hosts = match shape {
-            Shape::OneMaster => one_master(),
-            Shape::ThreeMasters => three_masters(),
-            Shape::PlainEtcd => plain_etcd(),
-        };
-        let other = hosts.bed.scratch().unwrap().join("other");
-        copy_another_cluster(shape, &other);
+        let other = TempDir::new().unwrap();
+        // The other cluster runs beside this one, so that it has other addresses.
+        let hosts = shape.set_up();
+        copy_another_cluster(shape, other.path());
+        Self::of(hosts, shape, other)
+    }
+
+    /// Replaces a cluster that nobody has repaired.
+    pub(super) fn start_again(self) -> Self {
+        drop(self.hosts);
+        Self::of(self.shape.set_up(), self.shape, self.other)
+    }
+
+    fn of(hosts: Masters, shape: Shape, other: TempDir) -> Self {
         hosts.record_writes();
         let cluster = Self {
             hosts,
@@ -118,7 +134,11 @@ impl Cluster {
         } else {
             "m1"
         };
-        let file = self.other.join(twin).join(path.trim_start_matches('/'));
+        let file = self
+            .other
+            .path()
+            .join(twin)
+            .join(path.trim_start_matches('/'));
         file.is_file().then_some(file)
     }
 
@@ -210,8 +230,16 @@ fn one_master() -> Masters {
         0,
         &format!("snapshot save backups/ --recipient {recipient}"),
     );
-    let schedule = "snapshot schedule install --as systemd /var/backups/etcd --keep-last 2 --yes";
-    etcdha(&masters, 0, schedule);
+    let file = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
+    let backup = format!(
+        "backup:\n  location: /var/backups/etcd\n  keep: {{last: 2}}\n  continuous: true\n  \
+         recipients: [{recipient}]\n"
+    );
+    masters
+        .operator()
+        .write("etcdha.yaml", &(file + &backup))
+        .unwrap();
+    etcdha(&masters, 0, "snapshot schedule install --yes");
     masters
 }
 

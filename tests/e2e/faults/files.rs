@@ -8,6 +8,7 @@ use etcdha_pki::inspect::first_certificate;
 
 use super::case::{Act, Case, run_on};
 use super::cluster::{Cluster, Shape};
+use super::programs::SERVICES;
 use crate::expiry::expire;
 use crate::takeover::fixture::shell;
 
@@ -26,8 +27,9 @@ const OF_THE_SYSTEM: [&str; 10] = [
 ];
 
 /// Deleting one of these would destroy the host, and not only its part in the cluster.
-const SHARED_DIRECTORIES: [&str; 6] = [
+const SHARED_DIRECTORIES: [&str; 7] = [
     "/etc/default",
+    "/usr/sbin",
     "/etc/systemd/system",
     "/lib/systemd/system",
     "/usr/bin",
@@ -46,10 +48,14 @@ fn paths_in(text: &str) -> impl Iterator<Item = &str> {
 /// Starts at the units that run, and follows every path that one of their files names.
 fn named_files(cluster: &Cluster, name: &str) -> BTreeSet<String> {
     let host = cluster.host(name);
-    let units = "for unit in containerd kubelet etcd; do systemctl --quiet is-active $unit && \
-                 systemctl show --value --property FragmentPath,DropInPaths $unit; done";
+    let units = format!(
+        "for unit in {}; do systemctl --quiet is-active $unit && \
+                 systemctl show --value --property FragmentPath,DropInPaths $unit; done",
+        SERVICES.join(" ")
+    );
     // These files are used by default, so nothing names them.
     let defaults = "pgrep -x containerd >/dev/null && ls /etc/containerd/config.toml; \
+                    ls /etc/kubernetes/admin.conf /etc/systemd/system/etcdha-snapshot.service; \
                     cd /var/lib/kubelet/pki && ls -d $PWD/kubelet.*";
     let mut first = cluster.ask(name, &format!("{units}; {defaults}"));
     if let Some(data) = cluster.data_dir(name) {
@@ -70,6 +76,8 @@ fn named_files(cluster: &Cluster, name: &str) -> BTreeSet<String> {
             unread.extend(listed.lines().map(str::to_owned));
         }
         let is_file = host.run(&["test", "-f", &path]).unwrap().status.success();
+        // A backup job writes its record, and starts without one.
+        let is_file = is_file && !path.starts_with("/var/lib/etcdha/");
         if is_file && found.insert(path.clone()) && !is_key_material(&path) {
             let text = cluster.ask(name, &format!("grep -I -v -e -data: {path}"));
             unread.extend(paths_in(&text).map(str::to_owned));
@@ -142,12 +150,14 @@ fn damaged(cluster: &Cluster, name: &str, path: &str, what: &str, script: &str) 
         })
     };
     let gently = if what == "is deleted" {
-        format!("{start}; mv -T $file $kept")
+        format!("{start}; rm -rf $kept; mv -T $file $kept")
     } else {
-        format!("{start}; mv -T $file $kept; {copy} --dereference $kept $file; {script}")
+        format!(
+            "{start}; rm -rf $kept; mv -T $file $kept; {copy} --dereference $kept $file; {script}"
+        )
     };
     // A program that runs can't be written to, and a link is replaced instead of its target.
-    let for_good = if path.contains("/bin/") || path.ends_with("-current.pem") {
+    let for_good = if path.contains("bin/") || path.ends_with("-current.pem") {
         gently.clone()
     } else {
         format!("{start}; rm -rf $kept; {copy} $file $kept; {script}")
@@ -167,13 +177,15 @@ fn damaged(cluster: &Cluster, name: &str, path: &str, what: &str, script: &str) 
         "{start}; rm -rf --one-file-system $file; mv -T $kept $file"
     ));
     case.break_gently = Some(with_other_file(gently));
-    case.may_be_harmless = true;
+    // The independent check knows nothing of backups.
+    case.may_be_harmless = !path.contains("/etcdha-");
     // An apiserver reads its CAs again by itself, and takes a while to notice that they are back.
     case.disturbs = path.contains("/manifests") || path.ends_with("ca.crt");
     case.loses_data = is_data;
     // Only the package has a program, and a single member has no other copy of its data.
-    let is_program = path.contains("/bin/") && what != "is unreadable";
-    case.needs_person = is_program || (is_data && cluster.shape == Shape::OneMaster);
+    let is_program = path.contains("bin/") && !path.ends_with("/etcdha") && what != "is unreadable";
+    case.needs_person =
+        is_program || path.contains("haproxy") || (is_data && cluster.shape == Shape::OneMaster);
     case
 }
 
@@ -181,7 +193,9 @@ fn damaged(cluster: &Cluster, name: &str, path: &str, what: &str, script: &str) 
 pub(super) fn expiries(cluster: &Cluster, name: &str) -> Vec<Case> {
     let mut cases = Vec::new();
     for path in named_files(cluster, name) {
-        let is_kubeconfig = path.ends_with("scheduler.conf") || path.ends_with("manager.conf");
+        let is_kubeconfig = ["scheduler.conf", "manager.conf", "admin.conf"]
+            .iter()
+            .any(|it| path.ends_with(it));
         if !is_kubeconfig && signer_of(cluster, name, &path).is_none() {
             continue;
         }
@@ -206,7 +220,7 @@ pub(super) fn expiries(cluster: &Cluster, name: &str) -> Vec<Case> {
             end_it(cluster);
             renew(cluster);
         });
-        case.may_be_harmless = !is_kubeconfig;
+        case.may_be_harmless = !is_kubeconfig || path.ends_with("admin.conf");
         cases.push(case);
     }
     cases
@@ -251,16 +265,19 @@ fn let_expire(cluster: &Cluster, name: &str, path: &str) {
         certificate,
         &signer_of(cluster, name, certificate).unwrap(),
     );
-    let program = if path.contains("scheduler") {
-        "kube-scheduler"
-    } else {
-        "kube-controller"
+    shell(
+        host,
+        &format!("sed -i \"s|\\({field}: \\).*|\\1$(base64 -w0 {certificate})|\" {path}"),
+    );
+    let program = match path.rsplit('/').next() {
+        Some("scheduler.conf") => "kube-scheduler",
+        Some("controller-manager.conf") => "kube-controller",
+        _ => return,
     };
     shell(
         host,
         &format!(
-            "sed -i \"s|\\({field}: \\).*|\\1$(base64 -w0 {certificate})|\" {path}; \
-             old=$(pgrep {program}); kill $old; \
+            "old=$(pgrep {program}); kill $old; \
              timeout 60 sh -c \"until pgrep {program} | grep -vx $old; do sleep 0.2; done\"; sleep 2"
         ),
     );

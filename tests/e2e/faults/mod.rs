@@ -41,13 +41,18 @@ fn asked_for() -> Option<Vec<String>> {
 }
 
 fn diagnose_all_files(shape: Shape, names: &[&str]) {
-    let cluster = Cluster::start(shape);
+    let mut cluster = Cluster::start(shape);
     let texts = asked_for().unwrap_or_else(|| vec![String::new()]);
     let mut score = Score::default();
     let mut cases = Vec::from_iter(names.iter().flat_map(|name| files::cases(&cluster, name)));
     cases.retain(|case| texts.iter().any(|text| case.name().contains(text)));
     for (index, case) in cases.iter().enumerate() {
-        score.add(case, trial::diagnose(&cluster, case, cases.get(index + 1)));
+        score.run(case, || {
+            trial::diagnose(&cluster, case, cases.get(index + 1))
+        });
+        if !cluster.is_whole() {
+            cluster = cluster.start_again();
+        }
     }
     score.assert_full();
 }
@@ -60,7 +65,9 @@ fn repair(shape: Shape, chosen: &[&str]) {
     let mut score = Score::default();
     for text in asked_for().unwrap_or_else(own_choice) {
         let names = Vec::from_iter(all.iter().map(Case::name).filter(|it| it.contains(&text)));
-        assert!(!names.is_empty(), "no case is called {text}");
+        if names.is_empty() {
+            score.fail(&text, "no case has this name");
+        }
         for name in names {
             // Addresses and the names of etcd's log files change along the way.
             let host = name.split(':').next().unwrap();
@@ -68,11 +75,9 @@ fn repair(shape: Shape, chosen: &[&str]) {
             let Some(case) = current.iter().find(|case| case.name() == name) else {
                 continue;
             };
-            let result = trial::repair(&cluster, &[case]);
-            score.add(case, result);
+            score.run(case, || trial::repair(&cluster, &[case]));
             if !cluster.is_whole() {
-                drop(cluster);
-                cluster = Cluster::start(shape);
+                cluster = cluster.start_again();
             }
         }
     }
@@ -181,7 +186,8 @@ fn random_faults_are_repaired() {
         cases.push(all.swap_remove(random.below(all.len())));
     }
     let mut score = Score::default();
-    let result = trial::repair(&cluster, &Vec::from_iter(&cases));
-    score.add(&cases[0], result);
+    score.run(&cases[0], || {
+        trial::repair(&cluster, &Vec::from_iter(&cases))
+    });
     score.assert_full();
 }

@@ -1,16 +1,30 @@
-//! The programs that run on a host, each stopped, frozen, and given a flag that it does not know.
+//! The programs that run on a host, each stopped, frozen, and given a flag or a setting that it rejects.
 
-use super::case::Case;
+use super::case::{Case, run_on};
 use super::cluster::Cluster;
 
 /// The services that a cluster depends on, if a host runs them.
-const SERVICES: [&str; 6] = [
+pub(super) const SERVICES: [&str; 7] = [
     "containerd",
     "kubelet",
     "etcd",
     "haproxy",
     "etcdha-frontend",
+    "etcdha-follow",
     "etcdha-snapshot.timer",
+];
+
+/// The configuration of each service, and a line that it rejects.
+const INVALID_SETTINGS: [(&str, &str, &str); 5] = [
+    ("containerd", "/etc/containerd/config.toml", "no value ="),
+    ("kubelet", "/var/lib/kubelet/config.yaml", "maxPods: -1"),
+    ("etcd", "/etc/etcd/etcd.yml", "heartbeat-interval: 90000"),
+    ("haproxy", "/etc/haproxy/haproxy.cfg", " no-such-keyword"),
+    (
+        "etcdha-frontend",
+        "/etc/etcdha/frontend/frontend.yaml",
+        "noSuchField: 1",
+    ),
 ];
 
 const UNKNOWN_FLAG: &str = "--no-such-flag";
@@ -38,7 +52,82 @@ pub(super) fn cases(cluster: &Cluster, name: &str) -> Vec<Case> {
         ));
     }
     if !cluster.ask(name, "pgrep -x kube-proxy").is_empty() {
-        cases.push(frozen(name, "kube-proxy", "pkill -STOP -x kube-proxy"));
+        cases.extend(of_kube_proxy(name));
+    }
+    for (unit, path, line) in INVALID_SETTINGS {
+        if cluster
+            .ask(
+                name,
+                &format!("systemctl --quiet is-active {unit} && ls {path}"),
+            )
+            .contains(path)
+        {
+            let break_it = format!(
+                "cp {path} /root/valid; echo '{line}' >>{path}; {}",
+                restart(unit)
+            );
+            let case = Case::of_script(
+                name,
+                format!("{unit} has an invalid configuration"),
+                &[unit],
+                break_it,
+            );
+            let mut case = case.undone_by(format!("cat /root/valid >{path}; {}", restart(unit)));
+            // etcdha has written that file, and can do so again.
+            case.needs_person = unit != "etcdha-frontend";
+            cases.push(case);
+        }
+    }
+    cases
+}
+
+fn restart(unit: &str) -> String {
+    format!("systemctl daemon-reload; systemctl reset-failed; systemctl restart --no-block {unit}")
+}
+
+/// All nodes share its DaemonSet and its ConfigMap, but only this node's pod is replaced.
+fn of_kube_proxy(name: &str) -> Vec<Case> {
+    let kubectl = "kubectl --kubeconfig /etc/kubernetes/admin.conf --namespace kube-system";
+    let edit = |kind: &str, expression: &str| {
+        run_on(
+            "m1",
+            format!(
+                "{kubectl} patch daemonset kube-proxy --type merge \
+             --patch '{{\"spec\":{{\"updateStrategy\":{{\"type\":\"OnDelete\"}}}}}}'; \
+             KUBE_EDITOR=\"sed -i '{expression}'\" {kubectl} edit {kind} kube-proxy; sleep 1; \
+             {kubectl} delete pod --selector k8s-app=kube-proxy --field-selector spec.nodeName={name}"
+            ),
+        )
+    };
+    let mut killed = Case::of_script(
+        name,
+        "kube-proxy is stopped",
+        &["kube-proxy"],
+        "pkill -KILL -x kube-proxy",
+    );
+    killed.may_be_harmless = true;
+    let mut cases = vec![
+        killed,
+        frozen(name, "kube-proxy", "pkill -STOP -x kube-proxy"),
+    ];
+    for (what, kind, valid, invalid) in [
+        (
+            "an unknown flag",
+            "daemonset",
+            "--hostname-override",
+            UNKNOWN_FLAG,
+        ),
+        (
+            "an invalid configuration",
+            "configmap",
+            "KubeProxyConfiguration",
+            "NoSuchKind",
+        ),
+    ] {
+        let break_it = edit(kind, &format!("s/{valid}/{invalid}/"));
+        let mut case = Case::new(name, format!("kube-proxy has {what}"), &[invalid], break_it);
+        case.undo = Some(edit(kind, &format!("s/{invalid}/{valid}/")));
+        cases.push(case.for_a_person());
     }
     cases
 }
@@ -56,9 +145,7 @@ fn of_service(cluster: &Cluster, name: &str, unit: &str) -> Vec<Case> {
         return vec![stopped];
     }
     let drop_in = format!("/etc/systemd/system/{unit}.service.d/99-flag.conf");
-    let restart = format!(
-        "systemctl daemon-reload; systemctl reset-failed; systemctl restart --no-block {unit}"
-    );
+    let restart = restart(unit);
     let add_flag = format!(
         "mkdir -p $(dirname {drop_in}); \
          printf '[Service]\\nExecStart=\\nExecStart=%s\\n' '{command} {UNKNOWN_FLAG}' >{drop_in}; \

@@ -1,6 +1,7 @@
 //! The four steps that each case goes through, and the score.
 
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -34,18 +35,22 @@ pub(super) struct Score {
     reason = "the score is what these tests are run for"
 )]
 impl Score {
-    pub(super) fn add(&mut self, case: &Case, result: Result<Verdict>) {
-        let name = case.name();
-        match result {
-            Ok(verdict) => {
+    /// Runs one case. Its panic does not cost the results of the others.
+    pub(super) fn run(&mut self, case: &Case, trial: impl FnOnce() -> Result<Verdict>) {
+        let (name, start) = (case.name(), Instant::now());
+        match catch_unwind(AssertUnwindSafe(trial)) {
+            Ok(Ok(verdict)) => {
                 self.passed += 1;
-                println!("case: {name} {verdict:?}");
+                println!("case: {name} {verdict:?} ({:.0?})", start.elapsed());
             }
-            Err(error) => {
-                println!("case: {name} FAILED: {error:#}");
-                self.failures.push(name);
-            }
+            Ok(Err(error)) => self.fail(&name, &format!("{error:#}")),
+            Err(_) => self.fail(&name, "it has panicked"),
         }
+    }
+
+    pub(super) fn fail(&mut self, name: &str, why: &str) {
+        println!("case: {name} FAILED: {why}");
+        self.failures.push(name.to_owned());
     }
 
     pub(super) fn assert_full(&self) {
@@ -151,6 +156,7 @@ fn keep_inventory(cluster: &Cluster, case: &Case) {
 /// Damages a file, asks `doctor` and `discover`, and puts the file back.
 #[expect(clippy::print_stdout, reason = "it shows where the time goes")]
 pub(super) fn diagnose(cluster: &Cluster, case: &Case, next: Option<&Case>) -> Result<Verdict> {
+    cluster.set_repaired(false);
     case.break_gently.as_ref().unwrap()(cluster);
     let named = is_named_first(cluster, &[case]);
     let discovered = is_discovered(cluster, case);
@@ -172,6 +178,7 @@ pub(super) fn diagnose(cluster: &Cluster, case: &Case, next: Option<&Case>) -> R
         cluster.wait_until_doctor_is_content().unwrap();
         println!("sound again after {:.0?}", start.elapsed());
     }
+    cluster.set_repaired(true);
     match (verdict, discovered) {
         (Err(first), Err(second)) => bail!("{first:#}; {second:#}"),
         (verdict, discovered) => discovered.and(verdict),
@@ -203,7 +210,13 @@ pub(super) fn repair(cluster: &Cluster, cases: &[&Case]) -> Result<Verdict> {
         println!("breaking: {}", case.name());
         (case.break_it)(cluster);
     }
-    if let Err(miss) = wait::until("the cause", NOTICE_TIME, || is_named_first(cluster, cases)) {
+    // What may be harmless is judged by the independent check, which waits by itself.
+    let timeout = if cases.iter().all(|case| case.may_be_harmless) {
+        NOTICE_TIME / 5
+    } else {
+        NOTICE_TIME
+    };
+    if let Err(miss) = wait::until("the cause", timeout, || is_named_first(cluster, cases)) {
         keep_inventory(cluster, cases[0]);
         for case in cases {
             is_harmless(cluster, case).with_context(|| format!("{miss:#}"))?;
@@ -215,7 +228,7 @@ pub(super) fn repair(cluster: &Cluster, cases: &[&Case]) -> Result<Verdict> {
         [case] => is_discovered(cluster, case),
         _ => Ok(()),
     };
-    let verdict = fix(cluster, cases, start)?;
+    let verdict = fix(cluster, cases, start).inspect_err(|_| keep_inventory(cluster, cases[0]))?;
     let is_left_broken = |case: &&Case| case.needs_person && case.undo.is_none();
     cluster.set_repaired(!cases.iter().any(is_left_broken));
     discovered.map(|()| verdict)
