@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use regex::Regex;
+
 fn without_comments_and_tests(text: &str) -> String {
     let code = text.split("#[cfg(test)]\nmod tests").next().unwrap();
     let lines = code
@@ -55,30 +57,109 @@ fn the_command_line_has_no_guards() {
     assert!(found.is_empty(), "{found:?}");
 }
 
-/// A finding advises by a `Request`, so that its command exists, and `doctor --fix` can run it.
-#[test]
-fn no_finding_spells_a_command() {
-    let planner = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/planner/src");
-    let tree = etcdha::cli::tree();
-    let commands = Vec::from_iter(tree.get_subcommands().map(clap::Command::get_name));
-    let folders = ["damage", "examine", "findings", "loss"];
-    let mut found = folders.map(|it| rust_files(&planner.join(it))).concat();
-    // The help texts of the metrics are no advice.
-    found.retain(|file| !file.ends_with("metrics.rs"));
-    found.retain(|file| {
+/// Returns each source file of the product by its relative path, without comments, tests, and the line
+/// breaks in its strings.
+fn product_code() -> Vec<(String, String)> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let line_break = Regex::new(r"\\\n\s*").unwrap();
+    let files = ["src", "crates"]
+        .map(|it| rust_files(&root.join(it)))
+        .concat();
+    let code = files.iter().map(|file| {
         let code = without_comments_and_tests(&fs::read_to_string(file).unwrap());
-        let words = Vec::from_iter(
-            code.split(|it: char| !it.is_alphanumeric() && !"_-".contains(it))
-                .filter(|it| !it.is_empty()),
-        );
-        // The page of finding ids mentions the command that shows them.
-        let is_page = file.ends_with("findings/id.rs");
-        !is_page
-            && words
-                .windows(2)
-                .any(|pair| pair[0] == "etcdha" && commands.contains(&pair[1]))
+        let name = file.strip_prefix(root).unwrap().display().to_string();
+        (name, line_break.replace_all(&code, "").into_owned())
     });
-    assert!(found.is_empty(), "{found:?}");
+    code.collect()
+}
+
+/// Advice names a command by a `Request`, so that the command exists, its arguments are quoted, and
+/// `doctor --fix` can run it.
+#[test]
+fn no_advice_spells_a_command() {
+    // These hold pages of the help and of the reference, which `tests/cli/manual.rs` checks.
+    let pages = [
+        "src/cli/exit_code.rs",
+        "src/cli/help.rs",
+        "src/cli/overview.rs",
+        "src/cli/suggestions.rs",
+        "crates/manifest/src/frontend/lint/rule.rs",
+        "crates/planner/src/examine/doctor/metrics.rs",
+        "crates/planner/src/findings/id.rs",
+    ];
+    let row_of_reference = Regex::new(r#"(?m)^ {8}fix: "[^"]*",$"#).unwrap();
+    let comment_or_heading =
+        Regex::new(r##"" ?# [^"]*"|text\.(note|heading)\("[^"]*"|such as etcdha exporter"##)
+            .unwrap();
+    let tree = etcdha::cli::tree();
+    let commands = Vec::from_iter(
+        tree.get_subcommands()
+            .filter(|it| !it.is_hide_set())
+            .map(clap::Command::get_name),
+    );
+    let command = Regex::new(&format!(r"\betcdha ({})\b", commands.join("|"))).unwrap();
+    let mut found = Vec::new();
+    for (file, mut code) in product_code() {
+        if file.starts_with("crates/manifest/src/lint/rules/") {
+            code = row_of_reference.replace_all(&code, "").into_owned();
+        }
+        let code = comment_or_heading.replace_all(&code, "");
+        if !pages.contains(&file.as_str()) {
+            found.extend(
+                command
+                    .find_iter(&code)
+                    .map(|it| format!("{file}: {}", it.as_str())),
+            );
+        }
+    }
+    assert!(found.is_empty(), "{found:#?}");
+}
+
+#[test]
+fn nobody_edits_the_advice_of_a_refusal_as_text() {
+    let edit = Regex::new(r"refusal\s*\.fix(\s+\+?= |\s*\.(push|insert))").unwrap();
+    for (file, code) in product_code() {
+        assert!(!edit.is_match(&code), "{file}");
+    }
+}
+
+/// It reads the lines from the source, so that no request can be left out.
+#[test]
+fn each_request_has_the_words_and_flags_of_a_visible_command() {
+    let call = Regex::new(r#"\b(line|flag|option)\(\s*"([^"]+)""#).unwrap();
+    let mut tree = etcdha::cli::tree();
+    tree.build();
+    let mut lines = 0;
+    for (file, code) in product_code()
+        .into_iter()
+        .filter(|(file, _)| file.starts_with("crates/model/src/request/"))
+    {
+        let mut command = &tree;
+        // That flag is added to any request, which `tests/cli/doctor.rs` checks.
+        for found in call
+            .captures_iter(&code)
+            .filter(|it| &it[2] != "--allow-quorum-risk")
+        {
+            if &found[1] == "line" {
+                command = &tree;
+                lines += 1;
+            }
+            for word in found[2].split(' ') {
+                let is_visible = if let Some(long) = word.strip_prefix("--") {
+                    command
+                        .get_arguments()
+                        .any(|it| it.get_long() == Some(long) && !it.is_hide_set())
+                } else if let Some(inner) = command.find_subcommand(word) {
+                    command = inner;
+                    !inner.is_hide_set()
+                } else {
+                    !command.has_subcommands()
+                };
+                assert!(is_visible, "{file}: {word} in {}", &found[0]);
+            }
+        }
+    }
+    assert!(lines > 70, "{lines}");
 }
 
 /// Returns the first name of each path that follows `prefix`. In a group, it returns that of each.

@@ -1,6 +1,7 @@
 //! `etcdha abandon`.
 
 use clap::Args;
+use etcdha_model::request::Query;
 use etcdha_plan::RunResult;
 
 use super::args::ChangeArgs;
@@ -48,7 +49,7 @@ pub(super) fn run(args: &AbandonArgs, session: &Session, output: &Output) -> Out
     }
     let closed = session.run.close(unfinished, RunResult::Abandoned);
     closed.map_err(|error| run_error(error, &session.run))?;
-    output.note("It is abandoned. Next: etcdha status");
+    output.note(format!("It is abandoned. Next: {}", Query::Status));
     output.emit(&ChangeResult::Abandoned(&unfinished.path.shown()))?;
     Ok(ExitCode::Done)
 }

@@ -5,6 +5,7 @@ use std::sync::Once;
 
 use etcdha_clients::etcd::observe_settled;
 use etcdha_host::{Host, Hosts, parallel_map};
+use etcdha_model::request::SetupRequest;
 use etcdha_model::{
     ClusterSpec, Diagnostic, MemberSpec, NodeName, PkiSpec, SSH_DESTINATION_FORMS, Severity,
     SpecError, is_ssh_destination,
@@ -192,17 +193,21 @@ fn read_this_host(session: &Session, needed: ThisHost) -> Result<Option<ClusterS
             .detail(format!(
                 "this host is one of {members} members, and the command has to log in to the others"
             ))
-            .fix("write one on a machine that reaches them by ssh: etcdha discover USER@HOST"));
+            .fix(format!(
+                "write one on a machine that reaches them by ssh: {}",
+                SetupRequest::Discover
+            )));
     }
     if !are_listed && needed == ThisHost::OnlyMember {
         return Err(no_file()
             .detail("neither etcd nor its database tells whether this host is the only member"));
     }
     NOTE.call_once(|| {
-        session.output().note(
-            "There is no cluster file, so etcdha has read this host, and logs in to no other. To \
-             include the others, write one: etcdha discover USER@HOST",
-        );
+        session.output().note(format!(
+            "There is no cluster file, so etcdha has read this host, and logs in to no \
+                 other. To include the others, write one: {}",
+            SetupRequest::Discover
+        ));
     });
     checked(Ok(reading.spec)).map(Some)
 }
@@ -279,8 +284,14 @@ pub(super) fn read(session: &Session) -> Result<Option<ClusterFile>, CliError> {
 pub(super) fn no_file() -> CliError {
     CliError::usage("there is no cluster file")
         .detail(format!("looked for {}", DEFAULT_PATHS.join(" and ")))
-        .fix("write one for a running cluster: etcdha discover USER@HOST")
-        .fix("or for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST")
+        .fix(format!(
+            "write one for a running cluster: {}",
+            SetupRequest::Discover
+        ))
+        .fix(format!(
+            "or for bare hosts: {}",
+            SetupRequest::InitFromHosts
+        ))
 }
 
 /// Fails unless all of these nodes are in the cluster file.
@@ -307,8 +318,10 @@ pub(super) fn file_error(error: ClusterFileError) -> CliError {
     match &error {
         ClusterFileError::Invalid { path, error } => spec_error(Some(path), error),
         ClusterFileError::Unreadable(_) => CliError::from(error),
-        ClusterFileError::Missing { .. } => CliError::usage(error.to_string())
-            .fix("write it: etcdha discover USER@HOST, with the same --config"),
+        ClusterFileError::Missing { .. } => CliError::usage(error.to_string()).fix(format!(
+            "write it: {}, with the same --config",
+            SetupRequest::Discover
+        )),
         ClusterFileError::NotText { .. } => CliError::usage(error.to_string()),
     }
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
+use etcdha_model::request::Query;
 use etcdha_model::{SSH_DESTINATION_FORMS, counted, is_ssh_destination};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
@@ -170,14 +171,16 @@ fn report_trial(trial: &Trial, output: &Output) -> ExitCode {
             ));
         }
         Trial::NoMemberRuns => {
-            output.warn(
-                "no member runs, so the file is not proven; etcdha doctor looks for the cause",
-            );
+            output.warn(format!(
+                "no member runs, so the file is not proven; {} looks for the cause",
+                Query::Doctor
+            ));
         }
         Trial::Failed(why) => {
             output.warn(format!(
-                "etcd runs, but can't be reached with this file: {}; etcdha doctor looks for the cause",
-                sanitize(why)
+                "etcd runs, but can't be reached with this file: {}; {} looks for the cause",
+                sanitize(why),
+                Query::Doctor
             ));
             return ExitCode::Problems;
         }

@@ -8,7 +8,7 @@ use std::fmt::{self, Write as _};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use etcdha_model::RefusalId;
+use etcdha_model::{Fix, RefusalId};
 
 use super::exit_code::ExitCode;
 use super::output::{Style, sanitize};
@@ -219,8 +219,8 @@ impl CliError {
 
     /// Adds advice on what to do next. May be called several times; duplicates are dropped.
     #[must_use]
-    pub fn fix(mut self, advice: impl Into<String>) -> Self {
-        let advice = advice.into();
+    pub fn fix(mut self, advice: impl Into<Fix>) -> Self {
+        let advice = advice.into().to_string();
         if !self.text.fixes.contains(&advice) {
             self.text.fixes.push(advice);
         }

@@ -2,6 +2,7 @@
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
 use etcdha_host::{Host, Hosts};
+use etcdha_model::request::{CertificateRequest, Query, SetupRequest, WorkflowRequest};
 use etcdha_model::{ClientUrl, ClusterId, RefusalId, Scheme};
 use etcdha_planner::guards::health::rejected_by;
 use etcdha_workflow::discover::read_damaged_host;
@@ -89,7 +90,10 @@ fn access_error(error: AccessError, spec: Option<&Cluster>) -> CliError {
     };
     let shown = CliError::usage(error.to_string());
     let shown = match spec {
-        None => shown.fix("if you have no cluster file, write one: etcdha discover USER@HOST"),
+        None => shown.fix(format!(
+            "if you have no cluster file, write one: {}",
+            SetupRequest::Discover
+        )),
         Some(spec) if is_cut_off(spec) => {
             return shown
                 .detail("the members' hosts have it, but ssh reaches none of them")
@@ -124,9 +128,10 @@ pub(super) fn cluster_error(error: &ClusterError) -> CliError {
     }
     let shown = unanswered(error);
     match error {
-        ClusterError::NoEndpointAnswers { .. } => {
-            shown.fix("with a cluster file, etcdha status looks for the cause on the hosts")
-        }
+        ClusterError::NoEndpointAnswers { .. } => shown.fix(format!(
+            "with a cluster file, {} looks for the cause on the hosts",
+            Query::Status
+        )),
         _ => shown,
     }
 }
@@ -155,11 +160,18 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
     }
     let mentions = |text| tried.iter().any(|why| why.contains(text));
     if mentions(NO_CLIENT_CERTIFICATE) {
-        let fix = "etcd wants a client certificate: name one with --cert FILE --key FILE, or issue one: etcdha certs gen --on hosts";
+        let fix = format!(
+            "etcd wants a client certificate: name one with --cert FILE --key FILE, or issue \
+             one: {}",
+            CertificateRequest::ISSUE_MISSING
+        );
         return with_etcdctl_hint(shown.fix(fix));
     }
     if mentions("certificate expired") {
-        return shown.fix("if this machine's clock is right: etcdha certs renew");
+        return shown.fix(format!(
+            "if this machine's clock is right: {}",
+            CertificateRequest::RENEW
+        ));
     }
     let about_certificates = |why: &String| why.to_lowercase().contains("certificate");
     if rejection.is_some() || tried.iter().any(about_certificates) {
@@ -170,7 +182,10 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
     with_etcdctl_hint(
         shown
             .fix("start etcd there, or name running members: --endpoints https://HOST:2379,…")
-            .fix("if etcd does not start from its data: etcdha recover rescued.db"),
+            .fix(format!(
+                "if etcd does not start from its data: {}",
+                WorkflowRequest::recover(&[])
+            )),
     )
 }
 
@@ -199,8 +214,9 @@ fn several_clusters(found: &[(ClusterId, Vec<ClientUrl>)]) -> CliError {
             shown.detail(format!("{cluster}: {}", urls.join(", ")))
         },
     );
-    shown.fix(
-        "etcdha status says which etcd to stop; if the cluster file mixes two clusters, keep one \
-         in it, or name its endpoints: --endpoints https://HOST:2379,…",
-    )
+    shown.fix(format!(
+        "{} says which etcd to stop; if the cluster file mixes two clusters, keep one in it, \
+             or name its endpoints: --endpoints https://HOST:2379,…",
+        Query::Status
+    ))
 }

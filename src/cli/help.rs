@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::fmt::Write as _;
 
 use clap::Command;
+use etcdha_model::request::Query;
 use etcdha_planner::findings::FindingId;
 
 use super::error::CliError;
@@ -52,7 +53,7 @@ pub(super) fn print(topic: &str, tree: &Command, output: &Output) -> ExitCode {
             sanitize(topic)
         ))
         .expected("a command, or an id from a message, such as no-quorum or M012")
-        .fix("etcdha help lists the commands"))
+        .fix(format!("{} lists the commands", Query::Help)))
     } else {
         output.raw(&text)
     };
@@ -173,7 +174,10 @@ fn explanation(id: &str, kind: &str, page: &str) -> Option<String> {
                 text.push('\n');
             }
             if headers.contains(&"Danger") {
-                text += "What to do: etcdha doctor prints the fix below it, for your cluster's state.\n";
+                text += &format!(
+                    "What to do: {} prints the fix below it, for your cluster's state.\n",
+                    Query::Doctor
+                );
             }
             for page in pages {
                 text += &format!("See: {page}\n");

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
+use etcdha_model::request::{Query, Request, SetupRequest, WorkflowRequest};
 use etcdha_model::{
     CheckedSpec, ClusterSpec, EtcdSpec, MemberSpec, RefusalId, Role, ServiceSpec, counted,
 };
@@ -130,14 +131,20 @@ impl Report for InitReport {
         let is_for_apply = spec.kubernetes.version.is_some() && has_logins;
         let is_new = self.host.is_none();
         let next = match spec.all_but_workers().count() {
-            _ if is_new && has_logins => "etcdha apply",
+            _ if is_new && has_logins => WorkflowRequest::Apply.to_string(),
             2.. if is_new && !spec.members.iter().any(MemberSpec::is_elsewhere) => {
-                "set ssh: for each host under members:, then etcdha apply"
+                format!(
+                    "set ssh: for each host under members:, then {}",
+                    WorkflowRequest::Apply
+                )
             }
-            _ if spec.etcd.service != ServiceSpec::default() => "etcdha status",
-            1 => "add the other control plane nodes under members:, then etcdha lint",
-            _ if is_for_apply => "etcdha apply",
-            _ => "etcdha lint",
+            _ if spec.etcd.service != ServiceSpec::default() => Query::Status.to_string(),
+            1 => format!(
+                "add the other control plane nodes under members:, then {}",
+                Query::Lint
+            ),
+            _ if is_for_apply => WorkflowRequest::Apply.to_string(),
+            _ => Query::Lint.to_string(),
         };
         page.hint(format!("Next: {next}"));
     }
@@ -158,9 +165,9 @@ fn how_to_add(found: &ClusterSpec, spec: &ClusterSpec) -> Option<String> {
         && spec.kubernetes.version.is_some()
         && spec.members.iter().all(|it| it.root.is_none());
     let command = if is_for_apply {
-        "etcdha apply"
+        WorkflowRequest::Apply.to_string()
     } else {
-        "etcdha member add"
+        Request::add(Vec::new()).to_string()
     };
     let names = Vec::from_iter(new.iter().map(|it| it.name.as_str())).join(", ");
     Some(if new.iter().all(|it| it.is_elsewhere()) {
@@ -248,8 +255,8 @@ pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcom
     let is_read = !matches!(args.source(), Source::Flags);
     if !is_read && args.cluster.member.is_empty() && args.hosts.is_empty() {
         return Err(CliError::usage("no host is named")
-            .fix("for a running cluster: etcdha discover USER@HOST")
-            .fix("for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST"));
+            .fix(format!("for a running cluster: {}", SetupRequest::Discover))
+            .fix(format!("for bare hosts: {}", SetupRequest::InitFromHosts)));
     }
     let file = session
         .config
@@ -373,7 +380,10 @@ pub(super) fn host_error(error: InitError) -> CliError {
              --member m1=10.0.0.11",
         ),
         InitError::Removed { .. } => CliError::refused(RefusalId::MemberRemoved, error.to_string())
-            .fix("read a host that is a member; this one joins again with etcdha member add"),
+            .fix(format!(
+                "read a host that is a member; this one joins again with {}",
+                Request::add(Vec::new())
+            )),
         InitError::Rancher { distribution } => {
             let directory = format!("/var/lib/rancher/{distribution}/server/tls/etcd");
             usage.fix(format!(

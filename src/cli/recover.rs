@@ -8,6 +8,7 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::recovering::{Disk, RecoveryObservation};
 use etcdha_inventory::restoring::BackupDetails;
+use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{BackupSpec, NodeName, RefusalId, SnapshotLocation, shell_word};
 use etcdha_plan::Plan;
 use etcdha_planner::commands::recover::guards::{check_disks, ensure_no_v2_keys};
@@ -412,8 +413,10 @@ impl Recovery<'_> {
         }
         let is_complete = Some(rescued.is_complete);
         self.output.emit(&SavedReport { saved, is_complete })?;
-        let shown = shell_word(&rescued.file);
-        self.output.note(format!("Next: etcdha restore {shown}"));
+        self.output.note(format!(
+            "Next: {}",
+            WorkflowRequest::restore(Backup::in_file(&rescued.file.to_string_lossy()), &[])
+        ));
         Ok(ExitCode::Done)
     }
 
@@ -422,12 +425,14 @@ impl Recovery<'_> {
         if self.args.change.dry_run {
             return self.restore(rescued, without);
         }
+        let restore =
+            WorkflowRequest::restore(Backup::in_file(&rescued.file.to_string_lossy()), &[]);
         let shown = shell_word(&rescued.file);
         self.output.note(format!("The snapshot is {shown}."));
         self.restore(rescued, without)
             .map_err(|error| match error.exit_code() {
                 ExitCode::Refused => error.detail(format!(
-                    "the snapshot is kept; to restore it with other flags: etcdha restore {shown}"
+                    "the snapshot is kept; to restore it with other flags: {restore}"
                 )),
                 _ => error,
             })

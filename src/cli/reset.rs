@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_model::request::WorkflowRequest;
 use etcdha_plan::Request;
 use etcdha_workflow::apply::reset::Reset;
 use etcdha_workflow::snapshot::save::SaveRequest;
@@ -96,7 +97,10 @@ impl Report for ResetReport {
         if let Some(snapshot) = &self.0.snapshot {
             page.line(format!("Snapshot: {}", sanitize(snapshot)));
         }
-        page.hint("They are still in the cluster file, so etcdha apply would set them up again.");
+        page.hint(format!(
+            "They are still in the cluster file, so {} would set them up again.",
+            WorkflowRequest::Apply
+        ));
         page.hint(format!("Receipt: {receipt}"));
     }
 }

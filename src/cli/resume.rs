@@ -5,6 +5,7 @@ use std::path::{Path, absolute};
 
 use clap::Args;
 use etcdha_host::machine;
+use etcdha_model::request::WorkflowRequest;
 use etcdha_model::shell_word;
 use etcdha_plan::{ClusterRecord, Options, Receipt, Request};
 use etcdha_workflow::receipts::owner::is_for_other_cluster;
@@ -135,9 +136,10 @@ fn find(
         return match session.run.unfinished() {
             Some(unfinished) => Err(CliError::failed(format!("fetch {}", unfinished.path))
                 .detail(unfinished.to_string())
-                .fix(
-                    "resume it where it was started, run that command yourself, or: etcdha abandon",
-                )),
+                .fix(format!(
+                    "resume it where it was started, run that command yourself, or: {}",
+                    WorkflowRequest::Abandon
+                ))),
             None => Ok(None),
         };
     };

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use etcdha_host::Hosts;
+use etcdha_model::request::SetupRequest;
 use etcdha_workflow::run::{Invocation, Run};
 use etcdha_workflow::ssh::{Ssh, SshOptions};
 
@@ -116,8 +117,9 @@ impl Session {
         let uploads = self.connections.get().map(|(ssh, _)| ssh.take_uploads());
         for (host, dir) in uploads.unwrap_or_default() {
             self.output().note(format!(
-                "{host}: copied etcdha to {}; `etcdha node clean` removes it",
-                sanitize(&dir)
+                "{host}: copied etcdha to {}; `{}` removes it",
+                sanitize(&dir),
+                SetupRequest::CleanHosts
             ));
         }
     }

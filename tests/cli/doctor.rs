@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use etcdha::cli::tree;
+use etcdha_model::request::{FrontEndRequest, Query, SetupRequest, SnapshotRequest};
 use etcdha_planner::request::{
     AddRequest, Backup, RemoveRequest, RepairRequest, RepointRequest, ServerSelection,
     WorkflowRequest,
@@ -122,10 +123,7 @@ fn every_kind_of_advice_is_a_valid_command_line() {
         names: names(),
         set_aside: true,
     });
-    let others = others
-        .into_iter()
-        .chain(workflows().into_iter().map(Request::from))
-        .chain([repair]);
+    let others = others.into_iter().chain(workflows()).chain([repair]);
     let pausing = pausing.map(|request| (request, true));
     for (request, allow_quorum_risk) in pausing
         .into_iter()
@@ -141,43 +139,47 @@ fn every_kind_of_advice_is_a_valid_command_line() {
     }
 }
 
-fn workflows() -> Vec<WorkflowRequest> {
+fn workflows() -> Vec<Request> {
     let backup = Backup::with_files;
     let flags = |flags: &[&str]| flags.iter().map(|flag| (*flag).to_owned()).collect();
     vec![
-        WorkflowRequest::Apply,
-        WorkflowRequest::RestoreFiles(None),
-        WorkflowRequest::RestoreFiles(Some(backup())),
+        WorkflowRequest::Apply.into(),
+        WorkflowRequest::RestoreFiles(None).into(),
+        WorkflowRequest::RestoreFiles(Some(backup())).into(),
         WorkflowRequest::Restore {
             backup: backup(),
             flags: flags(&["--replace-running"]),
-        },
+        }
+        .into(),
         WorkflowRequest::Recover {
             flags: flags(&["--without", "m1,m2"]),
-        },
-        WorkflowRequest::MakeKey,
+        }
+        .into(),
+        SnapshotRequest::MakeKey.into(),
         WorkflowRequest::UpdateMember {
             name: "m1".parse().unwrap(),
             knows_address: true,
-        },
-        WorkflowRequest::SaveSnapshot("rescued.db".to_owned()),
-        WorkflowRequest::InstallSchedule { is_declared: true },
-        WorkflowRequest::InstallSchedule { is_declared: false },
-        WorkflowRequest::Drill {
+        }
+        .into(),
+        SnapshotRequest::Save("rescued.db".to_owned()).into(),
+        SnapshotRequest::InstallSchedule { is_declared: true }.into(),
+        SnapshotRequest::InstallSchedule { is_declared: false }.into(),
+        SnapshotRequest::RecordDrill {
             metrics_file: "drill.prom".to_owned(),
-        },
-        WorkflowRequest::InstallFrontEnd,
-        WorkflowRequest::CheckFrontEnd,
-        WorkflowRequest::UploadConfig,
-        WorkflowRequest::EnableTls { close_plain: true },
-        WorkflowRequest::RequestCertificates,
-        WorkflowRequest::CheckCertificates,
-        WorkflowRequest::WriteKubeconfig,
-        WorkflowRequest::Discover,
-        WorkflowRequest::Doctor,
-        WorkflowRequest::Status,
-        WorkflowRequest::Resume,
-        WorkflowRequest::Undo,
-        WorkflowRequest::Abandon,
+        }
+        .into(),
+        FrontEndRequest::INSTALL.into(),
+        FrontEndRequest::Check.into(),
+        WorkflowRequest::UploadConfig.into(),
+        WorkflowRequest::EnableTls { close_plain: true }.into(),
+        SetupRequest::RequestCertificates { all: true }.into(),
+        Query::CheckCertificates.into(),
+        SetupRequest::WriteKubeconfig.into(),
+        SetupRequest::Discover.into(),
+        Query::Doctor.into(),
+        Query::Status.into(),
+        WorkflowRequest::Resume.into(),
+        WorkflowRequest::Undo.into(),
+        WorkflowRequest::Abandon.into(),
     ]
 }

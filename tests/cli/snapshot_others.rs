@@ -142,7 +142,7 @@ fn a_copy_of_a_member_s_database_is_said_to_lack_the_last_writes() {
             .join(" ");
         assert!(text.contains("log alone"), "{args}: {text}");
         assert!(
-            text.contains("etcdha recover FILE --save-only"),
+            text.contains("etcdha recover rescued.db --save-only"),
             "{args}: {text}"
         );
     }

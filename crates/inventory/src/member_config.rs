@@ -3,6 +3,7 @@
 use etcdha_manifest::bootstrap::{Bootstrap, joining_pod};
 use etcdha_manifest::lint::errors_of_running;
 use etcdha_manifest::pod::StaticPod;
+use etcdha_model::request::Request;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{MemberId, MemberSpec, NodeName};
 use etcdha_plan::{FileExpectation, WriteFile};
@@ -46,7 +47,10 @@ impl MemberConfig {
     /// Returns the facts about a member whose host can't be reached.
     pub fn unknown(member: &MemberSpec, id: MemberId) -> Self {
         let node = &member.name;
-        let why = format!("its host can't be reached; run `etcdha member add {node}` there");
+        let why = format!(
+            "its host can't be reached; run `{}` there",
+            Request::add(vec![node.clone()])
+        );
         Self {
             node: member.name.clone(),
             id,

@@ -1,6 +1,7 @@
 //! What the receipts say about earlier runs of etcdha.
 
-use etcdha_model::{ClusterId, MemberId, NodeName};
+use etcdha_model::request::WorkflowRequest;
+use etcdha_model::{ClusterId, Fix, MemberId, NodeName, advice};
 use etcdha_plan::MemberRecord;
 use serde::{Deserialize, Serialize};
 
@@ -26,11 +27,13 @@ pub struct UnfinishedRun {
 
 impl UnfinishedRun {
     /// What the operator can do about it.
-    pub const ADVICE: [&str; 3] = [
-        "finish it: etcdha resume",
-        "or undo it as far as possible: etcdha undo",
-        "or leave things as they are: etcdha abandon",
-    ];
+    pub fn advice() -> [Fix; 3] {
+        [
+            advice!("finish it: {}", WorkflowRequest::Resume),
+            advice!("or undo it as far as possible: {}", WorkflowRequest::Undo),
+            advice!("or leave things as they are: {}", WorkflowRequest::Abandon),
+        ]
+    }
 }
 
 /// Removals that were started and not finished.

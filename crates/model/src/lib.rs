@@ -12,6 +12,7 @@ mod duration;
 mod endpoint;
 mod etcd_faults;
 mod finding;
+mod fix;
 mod hex;
 mod html;
 mod ids;
@@ -23,6 +24,7 @@ mod node_name;
 mod refusal;
 mod refusal_id;
 mod remote_key;
+pub mod request;
 mod rules;
 mod secrets;
 mod sha256;
@@ -52,6 +54,7 @@ pub use etcd_faults::{
     NO_ADDITION_WITH_ONE_DOWN, PROMOTION_REPAIR_RELEASE, PatchRange, UPDATE_PROMOTES,
 };
 pub use finding::{Finding, Severity};
+pub use fix::Fix;
 pub use hex::hex;
 pub use html::Html;
 pub use ids::{ClusterId, MemberId, Revision};

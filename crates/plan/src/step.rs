@@ -262,7 +262,7 @@ pub struct VotersAfter {
 }
 
 /// To what extent a step can be undone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reversibility {
     /// It changes nothing.
     NotNeeded,
@@ -273,7 +273,7 @@ pub enum Reversibility {
     /// It is reverted, except for something that is left in place; the text says what.
     Leaves(&'static str),
     /// It can't be undone; the text says what to do instead.
-    Irreversible(&'static str),
+    Irreversible(String),
 }
 
 impl fmt::Display for Reversibility {

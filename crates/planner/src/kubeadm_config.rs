@@ -2,7 +2,8 @@
 
 use etcdha_inventory::{Fact, KubernetesView};
 use etcdha_manifest::member_lists::{external_endpoints, with_external_endpoints};
-use etcdha_model::{ClientUrl, ClusterSpec, Refusal, RefusalId, Topology};
+use etcdha_model::request::Query;
+use etcdha_model::{ClientUrl, ClusterSpec, Refusal, RefusalId, Topology, advice};
 use etcdha_plan::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 
 /// Inserts a step at index `at` that sets the state `existing` in kubeadm's ConfigMap.
@@ -83,6 +84,9 @@ pub(crate) fn by_hand(why: &str) -> String {
 
 pub fn unread(why: &str) -> Refusal {
     let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
-    let fix = "check the apiservers with etcdha status, or name a --kubeconfig";
+    let fix = advice!(
+        "check the apiservers with {}, or name a --kubeconfig",
+        Query::Status
+    );
     Refusal::new(RefusalId::KubeadmConfigUnread, what, fix)
 }

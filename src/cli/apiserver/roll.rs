@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Inventory;
+use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, NodeName, parse_duration};
 use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
 use etcdha_planner::commands::repoint::plan;
@@ -132,9 +133,11 @@ impl Report for RollReport {
             page.line("Nothing to do: every apiserver named already uses the requested etcd.");
             return;
         }
-        page.hint(
-            "Next: check it with etcdha status; to revert: etcdha etcd repoint --servers previous",
-        );
+        page.hint(format!(
+            "Next: check it with {}; to revert: {}",
+            Query::Status,
+            RepointRequest::new(ServerSelection::Previous)
+        ));
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_inventory::{ApiserverRow, LeaseRow};
+use etcdha_model::request::RepointRequest;
 use etcdha_planner::examine::apiservers::ApiserverStatus;
 use etcdha_planner::findings::lines;
 use etcdha_workflow::collect::{Purpose, Sources, collect};
@@ -76,9 +77,9 @@ impl Report for StatusReport {
                 sanitize(&status.unused.join(" "))
             ));
             page.hint(if status.unused_are_leaving {
-                "Next: remove them (docs/guides/topology.md)"
+                "Next: remove them (docs/guides/topology.md)".to_owned()
             } else {
-                "Next: etcdha etcd repoint"
+                format!("Next: {}", RepointRequest::default())
             });
         }
         if !status.problems.is_empty() {

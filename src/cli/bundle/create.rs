@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdha_formats::snapshot::packing::{PackOptions, Recipient};
 use etcdha_model::NodeName;
+use etcdha_model::request::SetupRequest;
 use etcdha_workflow::bundle::{CreateRequest, FrontendOptions, file_name, make, store};
 use etcdha_workflow::frontend::files::FrontendKind;
 use serde::Serialize;
@@ -97,7 +98,7 @@ impl Report for v1::BundleList {
             let digest = bundle.sha256.as_deref().unwrap_or("would write");
             page.line(format!("{digest}  {}", sanitize(&bundle.file)));
         }
-        page.hint("Next, on each node: etcdha bundle apply FILE --sha256 DIGEST");
+        page.hint(format!("Next, on each node: {}", SetupRequest::ApplyBundle));
     }
 }
 

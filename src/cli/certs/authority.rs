@@ -2,6 +2,7 @@
 
 use clap::Args;
 use etcdha_inventory::certificate_files::CertificateUse;
+use etcdha_model::request::CertificateRequest;
 use etcdha_pki::parse_lifetime;
 use etcdha_planner::request::RotateOptions;
 use etcdha_workflow::hosts::files_in_use::with_files_in_use;
@@ -143,10 +144,10 @@ pub(super) fn rotate(args: &RotateCaArgs, session: &Session, output: &Output) ->
         if planned.is_last || args.rolling.common.change.dry_run {
             return Ok(ExitCode::Done);
         }
-        output.warn(
-            "the old CA is still trusted. When all other clients have the new one: etcdha \
-             certs rotate-ca",
-        );
+        output.warn(format!(
+            "the old CA is still trusted. When all other clients have the new one: {}",
+            CertificateRequest::ROTATE_CA
+        ));
         session.run.succeeded();
         Ok(if args.keep_old {
             ExitCode::Done

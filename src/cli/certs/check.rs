@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::HostPath;
+use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
 use etcdha_pki::check::{Finding, Rule, Severity, WARN_DAYS};
 use etcdha_workflow::certs::check::{
@@ -248,8 +249,10 @@ fn check(
     options: &CheckOptions,
 ) -> Result<CheckReport, CliError> {
     let Some(dir) = &args.dir else {
-        let cluster = load_or_read_host(session, &args.cluster, ThisHost::AnyMember)
-            .map_err(|error| error.fix("or name a directory: etcdha certs check DIR"))?;
+        let cluster =
+            load_or_read_host(session, &args.cluster, ThisHost::AnyMember).map_err(|error| {
+                error.fix(format!("or name a directory: {}", Query::CheckDirectory))
+            })?;
         let cluster = with_files_in_use(cluster.for_inspection());
         let only = args.node.as_ref().map(|node| member(&cluster, node));
         let only = only.transpose()?;
@@ -304,8 +307,8 @@ fn names(cluster: &ClusterSpec) -> String {
 fn check_error(error: CheckError) -> CliError {
     match &error {
         CheckError::NotADirectory { path } => CliError::usage(error.to_string()).fix(format!(
-            "one file is shown by: etcdha certs show {}",
-            path.display()
+            "one file is shown by: {}",
+            Query::ShowCertificate(path.into())
         )),
         _ => CliError::from(error),
     }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_model::request::SetupRequest;
 use etcdha_pki::{CertificateKind, Strictness};
 use etcdha_plan::Context;
 use etcdha_planner::request::Existing;
@@ -204,7 +205,10 @@ impl Report for CsrReport {
             .collect();
         page.line(format!("{}.", counts.join(", ")));
         if self.count("made") + self.count("waiting") > 0 {
-            page.hint("Next: where the CA's key is, etcdha certs sign FILE.csr …");
+            page.hint(format!(
+                "Next: where the CA's key is, {} …",
+                SetupRequest::SignRequest
+            ));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `etcdha certs csr --all`.
 
 use etcdha_model::NodeName;
+use etcdha_model::request::CertificateRequest;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::cert_lifetime::requests::{self, RenewalRequest};
 use serde::Serialize;
@@ -49,7 +50,7 @@ impl Report for RenewalRequests {
             .and_then(|request| request.path.ancestors().nth(2))
         else {
             page.line("No request is needed: etcdha has the key of every CA.");
-            page.hint("Next: etcdha certs renew --all");
+            page.hint(format!("Next: {}", CertificateRequest::RENEW_ALL));
             return;
         };
         let mut table = Table::new(["REQUEST", "RESULT", "ISSUER", "USAGES"]);
@@ -73,7 +74,10 @@ impl Report for RenewalRequests {
         page.line(
             "Have each one signed by its issuer, with its subject, its names and these usages.",
         );
-        page.hint("Next: put each certificate beside its request as NAME.crt, then etcdha certs renew --all");
+        page.hint(format!(
+            "Next: put each certificate beside its request as NAME.crt, then {}",
+            CertificateRequest::RENEW_ALL
+        ));
     }
 }
 

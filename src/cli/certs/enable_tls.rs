@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_pki::Strictness;
 use etcdha_plan::Context;
 use etcdha_planner::commands::enable_tls::plan;
@@ -66,7 +67,10 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
         return Err(CliError::usage(
             "--close-plain is the second step, and etcd.peerTls is still false",
         )
-        .fix("first: etcdha certs enable-tls"));
+        .fix(format!(
+            "first: {}",
+            WorkflowRequest::EnableTls { close_plain: false }
+        )));
     }
     let mut spec = absolute(with_files_in_use(cluster_source::connect(
         file.checked.spec,
@@ -123,13 +127,17 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
         match change.run_and_report(context, output).await? {
             Changed::DryRun => {}
             Changed::Nothing => output.note("Nothing to do: the members have TLS."),
-            Changed::Applied(_) if args.close_plain => output.note("Next: etcdha status"),
-            Changed::Applied(_) if !observed.can_serve_both() => output.note(
-                "Next: etcdha certs enable-tls --close-plain, and then move the clients to https",
-            ),
-            Changed::Applied(_) => output.note(
-                "Next: move the clients to https, then etcdha certs enable-tls --close-plain",
-            ),
+            Changed::Applied(_) if args.close_plain => {
+                output.note(format!("Next: {}", Query::Status));
+            }
+            Changed::Applied(_) if !observed.can_serve_both() => output.note(format!(
+                "Next: {}, and then move the clients to https",
+                WorkflowRequest::EnableTls { close_plain: true }
+            )),
+            Changed::Applied(_) => output.note(format!(
+                "Next: move the clients to https, then {}",
+                WorkflowRequest::EnableTls { close_plain: true }
+            )),
         }
         Ok(ExitCode::Done)
     })?

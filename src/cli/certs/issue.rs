@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use etcdha_inventory::PairState;
 use etcdha_inventory::issuance::NodeCerts;
+use etcdha_model::request::{Query, SetupRequest};
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_plan::{Action, Applied, Context, MakeLeaves, Outcome as StepOutcome, Plan};
@@ -100,7 +101,10 @@ impl Report for IssueReport {
                 "Nothing to renew: no such certificates are {}.",
                 self.location
             ));
-            page.hint("etcdha certs gen issues those that are missing");
+            page.hint(format!(
+                "{} issues those that are missing",
+                SetupRequest::ISSUE
+            ));
             return;
         }
         let mut table = Table::new(["NODE", "FILE", "RESULT", "NOT AFTER", "NAMES"]);
@@ -265,7 +269,10 @@ pub(super) fn run(issue: &Issue, session: &Session, output: &Output) -> Outcome 
                 &applied.receipt_path,
             )
             .detail(error.one_line())
-            .fix("when the host is back: etcdha certs check"),
+            .fix(format!(
+                "when the host is back: {}",
+                Query::CheckCertificates
+            )),
             Changed::DryRun | Changed::Nothing => error,
         })?;
     output.emit(&report)?;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdha_host::tls_probe::TlsProbeError;
 use etcdha_model::EtcdUrl;
+use etcdha_model::request::Query;
 use etcdha_pki::inspect::{BlockLocation, CertificateFacts, Item, Material};
 use etcdha_workflow::certs::show::{
     ConnectError, ConnectRequest, ServerReport, ShowReport, ShownItem, show_files, show_server,
@@ -128,7 +129,10 @@ impl Report for FileReport {
             table.row(cells(shown, self.now));
         }
         page.table(&table);
-        page.hint(Style::Quiet.paint("One in full: etcdha certs show FILE"));
+        page.hint(Style::Quiet.paint(&format!(
+            "One in full: {}",
+            Query::ShowCertificate("FILE".into())
+        )));
     }
 }
 

@@ -3,6 +3,7 @@
 use etcdha_host::lock::LockError;
 use etcdha_host::trust::InsecurePermissions;
 use etcdha_inventory::UnfinishedRun;
+use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{RefusalId, node_path};
 use etcdha_plan::{Failure, StepError, Target};
 use etcdha_workflow::run::{Run, RunError};
@@ -49,7 +50,11 @@ pub(in crate::cli) fn run_error(error: RunError, run: &Run) -> CliError {
             cause,
         } => observe_error(cause)
             .after(&done.join("; "), &receipt)
-            .fix(format!("or: etcdha resume{}", state::flag_for(run.state()))),
+            .fix(format!(
+                "or: {}{}",
+                WorkflowRequest::Resume,
+                state::flag_for(run.state())
+            )),
     }
 }
 
@@ -61,7 +66,7 @@ pub(in crate::cli) fn with_ways_out(error: CliError, run: &Run) -> CliError {
 /// The commands that end an unfinished run.
 pub(in crate::cli) fn ways_out(run: &Run) -> [String; 3] {
     let flag = state::flag_for(run.state());
-    UnfinishedRun::ADVICE.map(|advice| format!("{advice}{flag}"))
+    UnfinishedRun::advice().map(|advice| format!("{advice}{flag}"))
 }
 
 /// Returns the refusal for state files with insecure ownership or permissions.
@@ -139,11 +144,15 @@ fn failure(failure: Failure) -> CliError {
             }
             let shown = shown.detail(aftermath::still_in_effect(&remaining_steps));
             if stuck.is_empty() {
-                shown.fix(format!("{again}, or etcdha resume: it continues from here"))
+                shown.fix(format!(
+                    "{again}, or {}: it continues from here",
+                    WorkflowRequest::Resume
+                ))
             } else {
                 shown.fix(format!(
-                    "when {} can be changed again: etcdha undo, or run this command again",
-                    Vec::from_iter(stuck.into_iter().map(String::from)).join(", ")
+                    "when {} can be changed again: {}, or run this command again",
+                    Vec::from_iter(stuck.into_iter().map(String::from)).join(", "),
+                    WorkflowRequest::Undo
                 ))
             }
         }

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 pub(super) use aftermath::still_in_effect;
 pub(super) use error::{insecure_state_error, run_error, ways_out, with_ways_out};
+use etcdha_model::request::WorkflowRequest;
 use etcdha_plan::{Applied, Context, Plan};
 use etcdha_planner::rolling::needs_consent_to_pause;
 use etcdha_workflow::receipts::store::remove_temp_files;
@@ -219,7 +220,11 @@ impl<'a> Change<'a> {
         let guard = InterruptGuard {
             output,
             receipt: Some(active.receipt().to_owned()),
-            next: format!("Finish it: etcdha resume{flag}\nUndo it: etcdha undo{flag}"),
+            next: format!(
+                "Finish it: {}{flag}\nUndo it: {}{flag}",
+                WorkflowRequest::Resume,
+                WorkflowRequest::Undo
+            ),
         };
         Ok((active, guard))
     }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, FromArgMatches};
 use etcdha_host::files;
 use etcdha_inventory::{Inventory, JobRun};
+use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_planner::examine::doctor::{Examination, html};
 use etcdha_planner::findings::{Danger, Finding, FindingId, Nature, grouped};
 use etcdha_workflow::collect::{Purpose, Sources, collect};
@@ -115,22 +116,26 @@ impl ExamineArgs {
 
     pub(super) fn examine(&self, inventory: &Inventory) -> Result<Examination, CliError> {
         let spec = inventory.declared.as_ref();
-        let spec = spec
-            .ok_or_else(|| CliError::usage("the inventory has no cluster file").fix(SAVE_AGAIN))?;
+        let spec = spec.ok_or_else(|| {
+            CliError::usage("the inventory has no cluster file").fix(save_again_advice())
+        })?;
         Ok(Examination::of(inventory, spec, &self.ignore))
     }
 }
 
-const SAVE_AGAIN: &str = "write one with: etcdha doctor --save FILE";
+fn save_again_advice() -> String {
+    format!("write one with: {}", Query::SaveInventory)
+}
 
 fn load(path: &Path) -> Result<Inventory, CliError> {
     let shown = path.display();
     if !etcdha_host::stat::exists(path)? {
-        return Err(CliError::usage(format!("{shown} does not exist")).fix(SAVE_AGAIN));
+        return Err(CliError::usage(format!("{shown} does not exist")).fix(save_again_advice()));
     }
     let bytes = files::read_part(path, 0, Inventory::MAX_SAVED_BYTES + 1)?;
     Inventory::from_json(&bytes).map_err(|error| {
-        CliError::usage(format!("{shown} is not a saved inventory: {error}")).fix(SAVE_AGAIN)
+        CliError::usage(format!("{shown} is not a saved inventory: {error}"))
+            .fix(save_again_advice())
     })
 }
 
@@ -245,7 +250,10 @@ pub(super) fn run(args: &DoctorArgs, session: &Session, output: &Output) -> Outc
         && !output.format.is_machine()
         && !found.repairs(&inventory, false).is_empty()
     {
-        output.note("\nTo repair what needs no person: etcdha doctor --fix");
+        output.note(format!(
+            "\nTo repair what needs no person: {}",
+            WorkflowRequest::RepairAll
+        ));
     }
     if let Some(path) = &args.save {
         save(&inventory, path)?;

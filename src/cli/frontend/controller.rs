@@ -10,6 +10,7 @@ use etcdha_balancer::controller::{
     run as look_after,
 };
 use etcdha_model::Frontend;
+use etcdha_model::request::FrontEndRequest;
 use etcdha_workflow::frontend::local::{declaration_hash, drains_file, load_drains, trust};
 use jiff::Timestamp;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -248,8 +249,10 @@ impl Watcher<'_> {
     fn read(&mut self) -> Result<ControllerConfig, CliError> {
         let frontend = self.args.target.resolve(self.session)?.frontend;
         if frontend.services.is_empty() {
-            return Err(CliError::usage("there is nothing to balance")
-                .fix("to end it: etcdha frontend remove --this-host"));
+            return Err(CliError::usage("there is nothing to balance").fix(format!(
+                "to end it: {}",
+                FrontEndRequest::RemoveHere { vip: None }
+            )));
         }
         // Watch the new files even if they don't exist yet.
         self.declared

@@ -10,6 +10,7 @@ use etcdha_balancer::controller::report::{ControllerReport, ServerReport};
 use etcdha_balancer::dataplane::plan::Operation;
 use etcdha_host::lock::RunLock;
 use etcdha_host::tcp::TcpProbeResult;
+use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Drains, Frontend, NodeName, counted};
 use etcdha_workflow::frontend::local::{
     KernelChange, apply, ensure_server_remains, load_drains, matching_servers, plan_drains,
@@ -112,7 +113,10 @@ impl Apiserver {
                         CliError::usage(format!(
                             "no cluster file on this host says where {name} is"
                         ))
-                        .fix("give its address instead; etcdha frontend status lists them")
+                        .fix(format!(
+                            "give its address instead; {} lists them",
+                            FrontEndRequest::Status
+                        ))
                     })?;
                 Ok((known_node(name, &spec)?.address, None))
             }
@@ -232,8 +236,8 @@ impl Report for DrainReport<'_> {
             if self.report.is_none() {
                 page.hint("the controller is not running here: open connections stay open");
             }
-            let names = texts(self.changed).join(" ");
-            page.hint(format!("Afterwards: etcdha frontend undrain {names}"));
+            let names = texts(self.changed);
+            page.hint(format!("Afterwards: {}", FrontEndRequest::Undrain(names)));
         }
     }
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
+use etcdha_model::request::FrontEndRequest;
 use etcdha_plan::Context;
 use etcdha_workflow::frontend::files::FrontendKind;
 use etcdha_workflow::frontend::install::{
@@ -140,9 +141,12 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
         ..Context::default()
     };
     let next = if args.remove {
-        "Nothing of the front end is left on these nodes."
+        "Nothing of the front end is left on these nodes.".to_owned()
     } else {
-        "The front end is installed.\nNext: etcdha frontend status"
+        format!(
+            "The front end is installed.\nNext: {}",
+            FrontEndRequest::Status
+        )
     };
     match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_model::request::FrontEndRequest;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::frontend::remote::{NodeOutput, is_outside, run_on_nodes};
 use serde::Serialize;
@@ -136,7 +137,7 @@ pub(super) fn run(
     if report.0.is_empty() {
         return Err(
             CliError::usage("no node of the cluster file has a front end")
-                .fix("to install it: etcdha frontend install"),
+                .fix(format!("to install it: {}", FrontEndRequest::INSTALL)),
         );
     }
     output.emit(&report)?;

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use clap::Args;
 use etcdha_balancer::dataplane::plan::DesiredState;
 use etcdha_host::tcp::TcpProbeResult;
+use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Drains, Frontend, PlaneChoice, counted};
 use etcdha_workflow::frontend::local::{
     Reachability, ServerOverrides, apply, drains_file, load_drains, plan_change, probe_servers,
@@ -121,8 +122,9 @@ impl Report for OnceReport<'_> {
         }
         if !self.drained.is_empty() {
             page.line(format!(
-                "Drained by hand: {} (etcdha frontend undrain gives them connections again)",
-                self.drained.join(" ")
+                "Drained by hand: {} ({} gives them connections again)",
+                self.drained.join(" "),
+                FrontEndRequest::Undrain(self.drained.clone())
             ));
         }
         if self.changes == 0 {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_balancer::controller::report::{ControllerReport, ServerReport, ServiceReport};
+use etcdha_model::request::FrontEndRequest;
 use etcdha_workflow::frontend::local::{
     ServerRow, ServerState, ServiceStatus, Status, controller_installed, from_kernel, read_status,
 };
@@ -185,7 +186,7 @@ impl StatusReport {
             page.remark(&label, &text);
         }
         if !missing.is_empty() && self.controller.is_none() {
-            page.hint("Next: etcdha frontend once");
+            page.hint(format!("Next: {}", FrontEndRequest::Once));
         }
         if let Some(path) = controller_installed().filter(|_| missing_controller.is_some()) {
             let is_unit = path.extension().is_some_and(|it| it == "service");

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use etcdha_model::node_path;
+use etcdha_model::request::Query;
 use etcdha_workflow::lint::sort_by_kind;
 use serde::Serialize;
 
@@ -108,9 +109,11 @@ fn exit_code(has_failed: bool) -> ExitCode {
 pub(super) fn run(args: &LintArgs, session: &Session, output: &Output) -> Outcome {
     if let Some(remote) = args.files.iter().find(|path| node_path(path).is_some()) {
         return Err(
-            CliError::usage(format!("{} is on another host", remote.display())).fix(
-                "run etcdha lint there, or copy the file here; etcdha doctor checks the hosts",
-            ),
+            CliError::usage(format!("{} is on another host", remote.display())).fix(format!(
+                "run {} there, or copy the file here; {} checks the hosts",
+                Query::Lint,
+                Query::Doctor
+            )),
         );
     }
     let files = sort_by_kind(&args.files).map_err(CliError::from)?;

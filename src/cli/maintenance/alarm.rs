@@ -86,7 +86,7 @@ pub(in crate::cli) fn list(args: &ListArgs, session: &Session, output: &Output) 
         member: view.member(alarm.member).map(|it| it.info.display_name()),
         member_id: alarm.member.to_string(),
         alarm: alarm.kind.clone(),
-        fix: alarm_fix(&view, alarm),
+        fix: alarm_fix(&view, alarm).to_string(),
     });
     output.emit(&v1::AlarmList {
         alarms: alarms.collect(),

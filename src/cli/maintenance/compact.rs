@@ -1,6 +1,7 @@
 //! `etcdha etcd compact`.
 
 use clap::Args;
+use etcdha_model::request::Request;
 use etcdha_planner::request::Compaction;
 use etcdha_workflow::maintenance::compact::plan;
 
@@ -48,7 +49,10 @@ pub(in crate::cli) fn run(args: &CompactArgs, session: &Session, output: &Output
     let planning = plan(&command.spec, &command.access, compaction);
     command.run(
         Results {
-            done: "The old revisions are dropped. To shrink the files: etcdha etcd defrag",
+            done: &format!(
+                "The old revisions are dropped. To shrink the files: {}",
+                Request::DEFRAGMENT
+            ),
             unneeded: "there is no older history",
         },
         planning,

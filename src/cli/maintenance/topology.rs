@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, Quorum};
+use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, NodeName, Topology};
 use etcdha_plan::{Applied, Context, Plan};
 use etcdha_planner::commands::topology::{plan, still_voting};
@@ -128,7 +129,7 @@ impl Report for MoveReport {
             )),
         }
         if self.still_voting.is_empty() {
-            page.hint("Next: check it with etcdha status");
+            page.hint(format!("Next: check it with {}", Query::Status));
         } else {
             page.hint(format!(
                 "Next: remove {}, one after the other (docs/guides/topology.md)",

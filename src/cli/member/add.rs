@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::{AvailabilityReport, ClusterAccess, Quorum, verify_consistency};
+use etcdha_model::request::{Query, RepointRequest, ServerSelection, WorkflowRequest};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Topology, counted};
 use etcdha_plan::Outcome as StepOutcome;
 use etcdha_workflow::member::add::AddSummary;
@@ -113,9 +114,9 @@ pub(super) struct GrowthReport {
     availability: AvailabilityReport,
     added: Vec<String>,
     restarted: Vec<String>,
-    next: &'static str,
+    next: String,
     /// What to do about a schedule that a new member lacks.
-    schedule: Option<&'static str>,
+    schedule: Option<String>,
     receipt: Option<String>,
 }
 
@@ -162,8 +163,8 @@ impl Report for GrowthReport {
             "Longest pause for writers: {}.",
             elapsed(self.availability.longest_gap)
         ));
-        page.hint(self.next);
-        if let Some(advice) = self.schedule {
+        page.hint(&self.next);
+        if let Some(advice) = &self.schedule {
             page.hint(format!("Next: {advice}"));
         }
         if let Some(receipt) = &self.receipt {
@@ -287,8 +288,14 @@ pub(super) async fn report(
             let explain = |error| {
                 etcd::unanswered(&error)
                     .detail("no member has to be added, but the members' data is not verified")
-                    .fix("etcdha status shows the state of each member, and what to do")
-                    .fix("a member that has lost its data needs etcdha member replace NAME")
+                    .fix(format!(
+                        "{} shows the state of each member, and what to do",
+                        Query::Status
+                    ))
+                    .fix(format!(
+                        "a member that has lost its data needs {}",
+                        WorkflowRequest::ReplaceMember("NAME".into())
+                    ))
             };
             Some(verified.map_err(explain)?.to_string())
         }
@@ -308,12 +315,23 @@ pub(super) async fn report(
 
 /// Returns the next step. Behind a control plane endpoint, a stacked apiserver should use only its
 /// local member.
-fn next(spec: &etcdha_workflow::Cluster) -> &'static str {
+fn next(spec: &etcdha_workflow::Cluster) -> String {
     if !etcdha_workflow::member::add::has_apiserver(spec) {
-        "Next: add the new member to your clients' endpoints, then etcdha status"
+        format!(
+            "Next: add the new member to your clients' endpoints, then {}",
+            Query::Status
+        )
     } else if spec.topology == Topology::Stacked && spec.control_plane_endpoint().is_some() {
-        "Next: etcdha status; if an apiserver uses other members: etcdha etcd repoint --servers local"
+        format!(
+            "Next: {}; if an apiserver uses other members: {}",
+            Query::Status,
+            RepointRequest::new(ServerSelection::Local)
+        )
     } else {
-        "Next: etcdha etcd repoint, then etcdha status"
+        format!(
+            "Next: {}, then {}",
+            RepointRequest::default(),
+            Query::Status
+        )
     }
 }

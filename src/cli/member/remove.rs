@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::AvailabilityReport;
+use etcdha_model::request::{Query, Request};
 use etcdha_model::{NodeName, counted};
 use etcdha_planner::commands::remove::{COMMAND, RemoveSummary};
 use etcdha_workflow::Cluster;
@@ -116,7 +117,10 @@ impl Report for RemovalReport<'_> {
             page.hint(hint);
         }
         if self.summary.is_surplus && self.receipt.is_some() {
-            page.hint("Next: take it out of the cluster file; then etcdha status");
+            page.hint(format!(
+                "Next: take it out of the cluster file; then {}",
+                Query::Status
+            ));
         }
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
@@ -127,7 +131,7 @@ impl Report for RemovalReport<'_> {
 /// The advice for a host that could not be reached, and may still have its member's files.
 pub(super) fn clean_later(summary: &RemoveSummary) -> Option<String> {
     let (name, is_skipped) = (&summary.name, summary.host_skipped.is_some());
-    is_skipped.then(|| format!("Once {name} is back: etcdha node clean {name}"))
+    is_skipped.then(|| format!("Once {name} is back: {}", Request::clean(name)))
 }
 
 pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outcome {

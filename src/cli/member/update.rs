@@ -8,6 +8,7 @@ use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::lost_address::LostAddress;
 use etcdha_model::NodeName;
+use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{Context, Plan};
 use etcdha_planner::commands::recover;
@@ -90,8 +91,10 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
     let after = |error: CliError| error.after("correct the members' files", &receipt);
     let moved = request(args, &spec, false, session)?.spec;
     recover_all(moved, &args.common, args.wait, session, output).map_err(|error| {
-        let error = error
-            .fix("for the flags of a recovery, run it by itself first: etcdha recover rescued.db");
+        let error = error.fix(format!(
+            "for the flags of a recovery, run it by itself first: {}",
+            WorkflowRequest::recover(&[])
+        ));
         if args.common.change.dry_run {
             error
         } else {
@@ -169,7 +172,7 @@ fn update(
             Changed::DryRun => {}
             Changed::Nothing => output.note("Nothing to do: the member has these addresses."),
             Changed::Applied(applied) if needs_recovery => return Ok(Some(applied.receipt_path)),
-            Changed::Applied(_) => output.note("Next: etcdha status"),
+            Changed::Applied(_) => output.note(format!("Next: {}", Query::Status)),
         }
         Ok(None)
     })?

@@ -1,6 +1,7 @@
 //! `etcdha node clean`.
 
 use clap::Args;
+use etcdha_model::request::Request;
 use etcdha_model::{
     ClusterSpec, MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination,
 };
@@ -113,7 +114,7 @@ pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outco
     let is_none_selected = !is_any_selected && args.hosts.is_empty();
     if done.is_empty() && failed.is_empty() && is_none_selected {
         return Err(CliError::usage("no member has ssh: in the cluster file")
-            .fix("name the hosts: etcdha node clean HOST…"));
+            .fix(format!("name the hosts: {}", Request::clean("HOST"))));
     }
     output.emit(&CleanReport(done))?;
     CliError::all(failed).map_or(Ok(ExitCode::Done), Err)
@@ -204,8 +205,9 @@ fn former_members(
             });
         } else if args.hosts.is_empty() {
             output.note(format!(
-                "{name} is no longer in the cluster file and was never cleaned. If it still exists: \
-                 etcdha node clean {name}"
+                "{name} is no longer in the cluster file and was never cleaned. If it still \
+                 exists: {}",
+                Request::clean(&name)
             ));
         }
     }

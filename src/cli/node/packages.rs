@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use etcdha_formats::packages::image_name;
 use etcdha_host::{Host, files};
-use etcdha_model::shell_word;
+use etcdha_model::request::SetupRequest;
+
 use etcdha_workflow::packages::{
     CollectRequest, Index, Packages, Source, collect, ensure_absent, store,
 };
@@ -105,8 +106,11 @@ impl Report for v1::Packages {
         page.line(format!("{digest}  {file}"));
         if self.sha256.is_some() {
             page.hint(format!(
-                "Next: etcdha node prepare --packages {}",
-                shell_word(&*file)
+                "Next: {}",
+                SetupRequest::PrepareNodes {
+                    names: Vec::new(),
+                    packages: Some(file.as_ref().into())
+                }
             ));
         }
     }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_model::request::Query;
 use etcdha_workflow::hosts::identity;
 use etcdha_workflow::node::prepare::{observe, plan};
 use etcdha_workflow::packages;
@@ -84,7 +85,7 @@ pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Out
         Changed::DryRun => {}
         Changed::Nothing if !notes.is_empty() => notes.iter().for_each(|note| output.warn(note)),
         Changed::Nothing => output.note("Nothing to do: the hosts are prepared."),
-        Changed::Applied(_) => output.note("Next: etcdha node check"),
+        Changed::Applied(_) => output.note(format!("Next: {}", Query::CheckNodes)),
     }
     Ok(ExitCode::Done)
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_model::request::Query;
 use etcdha_planner::Options;
 use etcdha_planner::commands::repair;
 use etcdha_planner::request::RepairRequest;
@@ -97,11 +98,16 @@ pub(super) fn run(args: &RepairArgs, session: &Session, output: &Output) -> Outc
         Changed::DryRun => {}
         Changed::Nothing => {
             notes.iter().for_each(|note| output.warn(note));
-            output
-                .note("Nothing to do: this command can repair nothing there. Next: etcdha doctor");
+            output.note(format!(
+                "Nothing to do: this command can repair nothing there. Next: {}",
+                Query::Doctor
+            ));
         }
         Changed::Applied(_) => {
-            output.note("The steps are done. To see whether all works: etcdha doctor");
+            output.note(format!(
+                "The steps are done. To see whether all works: {}",
+                Query::Doctor
+            ));
         }
     }
     Ok(ExitCode::Done)

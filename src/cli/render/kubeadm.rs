@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use etcdha_manifest::kubeadm::{KubeadmApi, objects};
+use etcdha_model::request::{SetupRequest, WorkflowRequest};
 use etcdha_model::{NodeName, without_secret};
 use etcdha_workflow::kubeadm::config::{
     KubeadmConfigError, KubeadmKind, KubeadmRequest, RenderedKubeadm, render_with_user_config,
@@ -130,7 +131,10 @@ pub(in crate::cli) fn run(args: &ConfigArgs, session: &Session, output: &Output)
         store_kubeadm_config(path, &rendered.text, args.force)?.map_err(CliError::refusal)?;
         output.note(format!("Wrote {}.", path.display()));
         if request.kind != KubeadmKind::Join {
-            output.note("It is for a new cluster. For a running one: etcdha config upload");
+            output.note(format!(
+                "It is for a new cluster. For a running one: {}",
+                WorkflowRequest::UploadConfig
+            ));
         }
         return Ok(ExitCode::Done);
     }
@@ -162,7 +166,7 @@ fn config_error(error: &KubeadmConfigError) -> CliError {
         }
         KubeadmConfigError::WhichNode { known } => {
             let last = known.last().map_or("NAME", NodeName::as_str);
-            let fix = format!("etcdha render kubeadm --kind join --node {last}");
+            let fix = SetupRequest::RenderJoin(last.to_owned()).to_string();
             usage.expected(one_of(known)).fix(fix)
         }
         KubeadmConfigError::NoControlPlane => {

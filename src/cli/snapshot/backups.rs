@@ -7,7 +7,7 @@ use std::time::Duration;
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::{Host, parallel_map};
 use etcdha_model::{BackupSpec, ClusterSpec, NodeName, SnapshotLocation};
-use etcdha_planner::commands::restore::snapshot_notes::COPY_INSTEAD;
+use etcdha_planner::commands::restore::snapshot_notes::copy_instead_advice;
 use etcdha_workflow::snapshot::files::{is_elsewhere, outlives_host};
 use etcdha_workflow::snapshot::source::SourceRequest;
 use etcdha_workflow::snapshot::store::{
@@ -265,7 +265,7 @@ impl Backups {
             "{} is an etcd data directory, not a snapshot",
             path.display()
         );
-        Err(CliError::usage(what).fix(COPY_INSTEAD))
+        Err(CliError::usage(what).fix(copy_instead_advice()))
     }
 
     /// Examines the one snapshot that is named.

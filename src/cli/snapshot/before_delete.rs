@@ -3,6 +3,7 @@
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::SnapshotError;
 use etcdha_formats::snapshot::segments::{Choice, Deletion, KeySelector, Period, Stop};
+use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{RefusalId, counted};
 use etcdha_workflow::snapshot::continuous::find_deletions;
 use etcdha_workflow::snapshot::source::Source;
@@ -41,8 +42,11 @@ pub(super) fn open(
     source.ok_or_else(|| {
         let place = backups.describe(&backups.request.location);
         let what = format!("no backup in {place} has {selector}");
-        let fix = "name a prefix as etcd stores it, such as /registry/secrets/shop/, or \
-                   namespace/NAME; etcdha snapshot inspect shows the prefixes of a snapshot";
+        let fix = format!(
+            "name a prefix as etcd stores it, such as /registry/secrets/shop/, or \
+             namespace/NAME; {} shows the prefixes of a snapshot",
+            SnapshotRequest::Inspect
+        );
         CliError::refused(RefusalId::DeletionNotFound, what)
             .fix(fix)
             .into()

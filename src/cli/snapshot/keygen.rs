@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_model::request::SnapshotRequest;
 use etcdha_model::shell_word;
 use etcdha_workflow::snapshot::key::{BackupKey, ensure_key};
 use serde::Serialize;
@@ -57,7 +58,10 @@ impl Report for KeyReport<'_> {
         });
         page.line(format!("Its recipient is {recipient}"));
         page.hint(format!(
-            "Next: etcdha snapshot save backups/ --recipient {recipient}"
+            "Next: {}",
+            SnapshotRequest::SaveEncrypted {
+                recipient: recipient.to_string()
+            }
         ));
     }
 }

@@ -5,6 +5,7 @@ use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::history::{Evidence, Relation};
 use etcdha_formats::snapshot::packing::UnsupportedFormat;
 use etcdha_model::SnapshotLocation;
+use etcdha_model::request::{Backup, SnapshotRequest, WorkflowRequest};
 use etcdha_workflow::snapshot::store::{ListError, SnapshotListing, State, StoredSnapshot};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -190,8 +191,9 @@ pub(super) fn started_empty(lost: &Evidence) -> String {
     let revision = lost.revision.unwrap_or_default();
     format!(
         "the cluster has lost its data and has started empty since the snapshot of {} (revision \
-         {revision}); to get that data back: etcdha restore --before-empty-start",
-        time(lost.time.unwrap_or_default())
+         {revision}); to get that data back: {}",
+        time(lost.time.unwrap_or_default()),
+        WorkflowRequest::restore(Backup::by_default(), &["--before-empty-start"])
     )
 }
 
@@ -244,8 +246,8 @@ fn find(args: &ListArgs, session: &Session) -> Result<(Backups, SnapshotListing)
         return list(None);
     }
     session.output().warn(sanitize(&format!(
-        "these are the snapshots in this directory; for the cluster's backups: etcdha snapshot list {}",
-        backup.location
+        "these are the snapshots in this directory; for the cluster's backups: {}",
+        SnapshotRequest::List(Some(backup.location.to_string()))
     )));
     Ok(here)
 }

@@ -25,7 +25,8 @@ mod verify;
 
 pub(super) use backups::{USUAL_DIRECTORY, list_declared_stores};
 use clap::{Args, Subcommand};
-use etcdha_model::{RefusalId, shell_word};
+use etcdha_model::RefusalId;
+use etcdha_model::request::{Backup, SnapshotRequest};
 use etcdha_workflow::Refusal;
 use etcdha_workflow::snapshot::inspect::SnapshotReadError;
 use etcdha_workflow::snapshot::source::Source;
@@ -109,8 +110,8 @@ fn show<T, R: Report>(
             source,
         }) => {
             let verify = format!(
-                "see all that is wrong: etcdha snapshot verify {}",
-                shell_word(place.to_string())
+                "see all that is wrong: {}",
+                SnapshotRequest::Verify(Backup::in_file(&place.to_string()))
             );
             let error = SnapshotReadError::Damaged {
                 location: place,

@@ -9,6 +9,7 @@ use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::packing::PackOptions;
+use etcdha_model::request::{Query, SnapshotRequest};
 use etcdha_model::{BackupSpec, ClientUrl, SnapshotLocation, counted, some_of};
 use etcdha_workflow::snapshot::files::FileSources;
 use etcdha_workflow::snapshot::save::{
@@ -275,9 +276,9 @@ fn save_error(error: SaveError) -> CliError {
                 shown.detail(format!("{}: {}", failed.member, failed.why))
             });
             shown.fix(if failed.iter().any(|failed| is_timeout(&failed.why)) {
-                "give the members more time: --timeout 60s"
+                "give the members more time: --timeout 60s".to_owned()
             } else {
-                "check etcdha status, and run it again"
+                format!("check {}, and run it again", Query::Status)
             })
         }
     }
@@ -491,9 +492,12 @@ fn print_files(page: &mut Page, record: &SnapshotRecord) {
     match &record.files {
         None => page.remark(
             "note:",
-            "Without a recipient, the CAs, keys and manifests are not saved, so this snapshot \
-             can't bring back a cluster that has lost all masters. To make a recipient, run: \
-             etcdha snapshot keygen backup.key",
+            &format!(
+                "Without a recipient, the CAs, keys and manifests are not saved, so this \
+                 snapshot can't bring back a cluster that has lost all masters. To make a \
+                 recipient, run: {}",
+                SnapshotRequest::MakeKey
+            ),
         ),
         Some(files) if files.missing.is_empty() => page.line(format!(
             "The {} for a rebuild of the cluster are saved beside it, encrypted.",

@@ -2,7 +2,8 @@
 
 use etcdha_formats::snapshot::history::{Evidence, Relation};
 use etcdha_formats::snapshot::segments::At;
-use etcdha_model::shell_word;
+use etcdha_model::request::SnapshotRequest;
+
 use etcdha_workflow::snapshot::source::Source;
 use etcdha_workflow::snapshot::store::{
     SnapshotListing, StoredSnapshot, choice_needed_after_empty_start,
@@ -111,8 +112,10 @@ fn newest<'a>(
 ) -> Result<&'a StoredSnapshot, CliError> {
     found.snapshots.last().ok_or_else(|| {
         let place = backups.describe(&backups.request.location);
-        CliError::failed(format!("{place} holds no snapshot"))
-            .fix("name the file, or see what is there: etcdha snapshot list LOCATION")
+        CliError::failed(format!("{place} holds no snapshot")).fix(format!(
+            "name the file, or see what is there: {}",
+            SnapshotRequest::List(Some("LOCATION".into()))
+        ))
     })
 }
 
@@ -130,8 +133,8 @@ fn ensure_one_cluster(backups: &Backups, found: &SnapshotListing) -> Result<(), 
     let names = [newest, foreign].map(|it| it.location.name()).join(" and ");
     let what = format!("{place} holds snapshots of several clusters, such as {names}");
     let fix = format!(
-        "name the snapshot itself; etcdha snapshot list {} shows whose each one is",
-        shell_word(&place)
+        "name the snapshot itself; {} shows whose each one is",
+        SnapshotRequest::List(Some(place.clone()))
     );
     Err(CliError::usage(what).fix(fix))
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdha_formats::snapshot::packing::UnpackError;
 use etcdha_inventory::backup_files::OpenedFiles;
+use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{RefusalId, SnapshotLocation, some_of};
 use etcdha_workflow::snapshot;
 use etcdha_workflow::snapshot::source::{Source, SourceError, SourceProgress, SourceRequest};
@@ -275,7 +276,10 @@ pub(super) fn source_error(error: SourceError) -> CliError {
         SourceError::Secret(error) => store_args::secret_file_error(error),
         SourceError::Store(error) => store_args::store_error(&error),
         SourceError::NoStore(_) | SourceError::Missing(_) => CliError::failed(error.to_string())
-            .fix("see what is there: etcdha snapshot list s3://BUCKET/PREFIX"),
+            .fix(format!(
+                "see what is there: {}",
+                SnapshotRequest::List(Some("s3://BUCKET/PREFIX".into()))
+            )),
         SourceError::NotRecorded {
             ref found,
             ref expected,

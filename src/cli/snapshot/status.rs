@@ -2,7 +2,7 @@
 
 use clap::Args;
 use etcdha_formats::snapshot::{Status, StorageVersion};
-use etcdha_planner::commands::restore::snapshot_notes::{COPY_INSTEAD, COPY_LACKS};
+use etcdha_planner::commands::restore::snapshot_notes::{COPY_LACKS, copy_instead_advice};
 use etcdha_workflow::snapshot::inspect::{lacks_digest, snapshot_status};
 use etcdha_workflow::snapshot::source::Source;
 use serde::Serialize;
@@ -77,7 +77,8 @@ impl Report for StatusReport {
         }
         if self.is_copy {
             page.hint(format!(
-                "Not a whole snapshot: {COPY_LACKS}. Better: {COPY_INSTEAD}"
+                "Not a whole snapshot: {COPY_LACKS}. Better: {}",
+                copy_instead_advice()
             ));
         }
     }

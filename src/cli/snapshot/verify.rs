@@ -9,7 +9,7 @@ use etcdha_formats::snapshot::verify::{
 use etcdha_model::SnapshotLocation;
 use etcdha_model::hex;
 use etcdha_planner::commands::restore::snapshot_notes::{
-    COPY_INSTEAD, COPY_LACKS, encryption_keys_note,
+    COPY_LACKS, copy_instead_advice, encryption_keys_note,
 };
 use etcdha_workflow::snapshot::inspect::snapshot_verify;
 use serde::Serialize;
@@ -126,7 +126,8 @@ impl Report for VerifyReport {
             .any(|it| it.rule == Rule::DigestMissing)
         {
             page.hint(format!(
-                "Not a whole snapshot: {COPY_LACKS}. Better: {COPY_INSTEAD}"
+                "Not a whole snapshot: {COPY_LACKS}. Better: {}",
+                copy_instead_advice()
             ));
         }
         if !found.is_restorable() {

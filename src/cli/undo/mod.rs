@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::machine;
+use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_model::{RefusalId, shell_word};
 use etcdha_plan::{
     Action, ClusterRecord, Context, Journal, Receipt, ReceiptError, RolledBack, Target, roll_back,
@@ -31,7 +32,7 @@ use super::cluster_args::ClusterArgs;
 use super::cluster_source;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
-use super::output::{Consent, Output, sanitize};
+use super::output::{Consent, Output};
 use super::runtime::block_on;
 use super::session::Session;
 
@@ -121,7 +122,7 @@ pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcom
     if !result.remaining.is_empty() && result.remaining.iter().all(is_others) {
         return Err(
             CliError::partial("everything on the hosts was undone", &found.path)
-                .fix(sanitize(&plan.rollback.unreachable[&Target::Operator])),
+                .fix(&plan.rollback.unreachable[&Target::Operator]),
         );
     }
     if !result.remaining.is_empty() {
@@ -130,9 +131,10 @@ pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcom
     if result.not_serving.iter().any(|member| member.served_before) {
         let error = CliError::partial("all steps were undone, but a member is down", &found.path);
         let down = result.not_serving.iter().map(ToString::to_string);
-        return Err(down
-            .fold(error, CliError::detail)
-            .fix("read the log of its etcd; etcdha status shows when it is back"));
+        return Err(down.fold(error, CliError::detail).fix(format!(
+            "read the log of its etcd; {} shows when it is back",
+            Query::Status
+        )));
     }
     for member in &result.not_serving {
         output.warn(member.to_string());
@@ -151,9 +153,13 @@ fn nothing_undoable(found: &FoundReceipt, rollback: Rollback) -> CliError {
         )
         .detail(format!("receipt: {}", found.path.display()))
         .fix(if found.receipt.can_resume() {
-            "finish it: etcdha resume; or leave things as they are: etcdha abandon"
+            format!(
+                "finish it: {}; or leave things as they are: {}",
+                WorkflowRequest::Resume,
+                WorkflowRequest::Abandon
+            )
         } else {
-            "the receipt says what was done; undo it by hand"
+            "the receipt says what was done; undo it by hand".to_owned()
         })
 }
 
@@ -165,12 +171,15 @@ fn partial_error(found: &FoundReceipt, result: &RolledBack, why: Option<String>)
     let error = down.fold(error, CliError::detail);
     match why {
         Some(why) => error.detail(format!("the rollback stops at {why}")),
-        None if result.stuck.is_empty() => {
-            error.fix("etcdha doctor looks for the cause; after its advice: etcdha undo")
-        }
+        None if result.stuck.is_empty() => error.fix(format!(
+            "{} looks for the cause; after its advice: {}",
+            Query::Doctor,
+            WorkflowRequest::Undo
+        )),
         None => error.fix(format!(
-            "when {} can be changed again: etcdha undo",
-            Vec::from_iter(result.stuck.iter().map(Target::name)).join(", ")
+            "when {} can be changed again: {}",
+            Vec::from_iter(result.stuck.iter().map(Target::name)).join(", "),
+            WorkflowRequest::Undo
         )),
     }
 }
@@ -191,7 +200,7 @@ fn run_rollback(
     let guard = InterruptGuard {
         output,
         receipt: Some(path.clone()),
-        next: "Continue: etcdha undo".to_owned(),
+        next: format!("Continue: {}", WorkflowRequest::Undo),
     };
     block_on(async {
         let copies = store::copies(&context.hosts, &receipt.plan);
@@ -244,7 +253,10 @@ fn find(args: &UndoArgs, session: &Session, output: &Output) -> Result<Option<Su
 fn this_host(found: &FoundReceipt, session: &Session) -> Result<Cluster, CliError> {
     if let Some(flags) = member_flags(&found.receipt) {
         let error = CliError::usage("the plan was made for hosts that were named in flags");
-        return Err(error.fix(format!("name them again: etcdha undo {flags}")));
+        return Err(error.fix(format!(
+            "name them again: {} {flags}",
+            WorkflowRequest::Undo
+        )));
     }
     let spec = cluster_source::file_or_this_host(session, cluster_source::ThisHost::OnlyMember)?;
     if let Owner::Other(other) = owner(&found.receipt, &ClusterRecord::of(&spec)) {
@@ -294,7 +306,10 @@ fn other_cluster_error(path: &Path, other: &str) -> CliError {
     )
     .detail(path.display().to_string())
     .found(other)
-    .fix("name that cluster's file: etcdha --config FILE undo RECEIPT")
+    .fix(format!(
+        "name that cluster's file: {}",
+        WorkflowRequest::UndoInOtherCluster
+    ))
 }
 
 /// Lists the receipts in the state directory, and warns about unreadable ones.

@@ -7,6 +7,8 @@
 //! those of etcd's `api/v3rpc/rpctypes/error.go` and of rustls.
 
 use super::error::NO_CLIENT_CERTIFICATE;
+use etcdha_model::request::Query;
+use etcdha_model::{Fix, advice};
 
 /// Why a running member does not serve this client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,18 +90,21 @@ impl Rejection {
     }
 
     /// Says what the operator can do about it.
-    pub fn fix(self) -> &'static str {
+    pub fn fix(self) -> Fix {
         match self {
             Self::NoUser | Self::PermissionDenied => {
                 "set ETCDHA_USER=NAME:PASSWORD for a user with the role root (or --user), or show a \
-                 certificate with such a user's name as its CN: --cert FILE --key FILE"
+                 certificate with such a user's name as its CN: --cert FILE --key FILE".into()
             }
-            Self::WrongPassword => "correct ETCDHA_USER=NAME:PASSWORD (or --user)",
+            Self::WrongPassword => "correct ETCDHA_USER=NAME:PASSWORD (or --user)".into(),
             Self::ClientCertificate | Self::Handshake => {
-                "name the CA that signed etcd's certificates, and a pair that etcd accepts: \
-                 --cacert FILE --cert FILE --key FILE; etcdha certs check examines those on the hosts"
+                advice!(
+                    "name the CA that signed etcd's certificates, and a pair that etcd accepts: \
+                     --cacert FILE --cert FILE --key FILE; {} examines those on the hosts",
+                    Query::CheckCertificates
+                )
             }
-            Self::Overloaded => "wait until its load has fallen, then run the command again",
+            Self::Overloaded => "wait until its load has fallen, then run the command again".into(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{
     ClusterSpec, Host, MemberSpec, NodeName, ProbeTrust, ProxySpec, RefusalId, ServiceKey,
 };
@@ -83,8 +84,14 @@ impl SetupError {
                  or name other hosts under frontend.proxy.nodes"
             }
             Self::VipInsideNode(_) => {
-                "set frontend.vip to a free address of the hosts' network, or let every node's kernel balance: \
-                 etcdha frontend once"
+                static TEXT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+                    format!(
+                        "set frontend.vip to a free address of the hosts' network, or let every \
+                     node's kernel balance: {}",
+                        FrontEndRequest::Once
+                    )
+                });
+                &TEXT
             }
             Self::NoInterface(_) => "set frontend.proxy.interface, for instance to eth0",
             Self::NotAProxy(_) => "name it under frontend.proxy.nodes, or leave that list out",

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_model::request::SetupRequest;
 use etcdha_model::{
     ClusterSpec, EtcdSpec, EtcdUrl, ExtraArg, Host, KubernetesVersion, Scheme, Topology,
 };
@@ -53,7 +54,7 @@ fn external(spec: &ClusterSpec, files: [&PathBuf; 3]) -> Result<Vec<Field>, Kube
     let mut fields = vec![
         ("endpoints", texts(endpoints)),
         comment("These files must be on every control plane node before kubeadm runs there:"),
-        comment("etcdha certs gen makes them."),
+        comment(format!("{} makes them.", SetupRequest::ISSUE)),
     ];
     for (key, file) in ["caFile", "certFile", "keyFile"].into_iter().zip(files) {
         fields.push((key, Yaml::text(path_for_flags(file)?)));

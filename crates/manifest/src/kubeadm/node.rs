@@ -1,5 +1,6 @@
 //! InitConfiguration and JoinConfiguration: what one node needs.
 
+use etcdha_model::request::Request;
 use etcdha_model::{ClusterSpec, MemberSpec};
 
 use super::{Field, KubeadmConfig, KubeadmError, KubeadmEtcd, comment, head};
@@ -59,9 +60,10 @@ fn skip_etcd(spec: &ClusterSpec) -> Vec<Field> {
         "etcd-join"
     };
     let mut fields = vec![
-        comment(
-            "Where etcdha member add has given this node its etcd, let kubeadm leave it alone:",
-        ),
+        comment(format!(
+            "Where {} has given this node its etcd, let kubeadm leave it alone:",
+            Request::add(Vec::new())
+        )),
         comment(format!(
             "kubeadm join --skip-phases={phase} --ignore-preflight-errors=\\"
         )),

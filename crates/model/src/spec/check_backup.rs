@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::backup::BackupSpec;
 use super::diagnostic::Diagnostic;
+use crate::request::SnapshotRequest;
 
 pub(super) fn check(backup: &BackupSpec, found: &mut Vec<Diagnostic>) {
     let mut places = vec![("backup.location".to_owned(), &backup.location)];
@@ -68,7 +69,10 @@ fn recipient(field: &str, text: &str) -> Option<Diagnostic> {
         "is not a valid recipient"
     };
     let diagnostic = Diagnostic::error(field, format!("{field} {what}"));
-    Some(diagnostic.expected("the public key, age1…, that etcdha snapshot keygen FILE prints"))
+    Some(diagnostic.expected(format!(
+        "the public key, age1…, that {} prints",
+        SnapshotRequest::MakeKey
+    )))
 }
 
 /// Returns true if the text has a secret key of age.

@@ -8,6 +8,7 @@ use super::pairs::{LocatedCert, Node};
 use super::rule::Rule;
 use super::tree::PairUse;
 use crate::inspect::{CERT_SIGN, CLIENT_AUTH, CertificateFacts, SERVER_AUTH};
+use etcdha_model::request::CertificateRequest;
 
 /// Runs the rules on the CA's files.
 pub(super) fn check(node: &Node<'_>, findings: &mut Findings) {
@@ -31,8 +32,11 @@ pub(super) fn intermediate(
     findings: &mut Findings,
 ) {
     let prefix = format!("the intermediate CA {}: its", ca.subject.text);
-    let fix = "issue the leaf from a CA that may sign it, or from the root: etcdha certs renew";
-    check_ca(at, ca, &prefix, (used_as.usages(), fix), findings);
+    let fix = format!(
+        "issue the leaf from a CA that may sign it, or from the root: {}",
+        CertificateRequest::RENEW
+    );
+    check_ca(at, ca, &prefix, (used_as.usages(), &fix), findings);
 }
 
 /// Checks that a CA permits the usages that its leaves need. `prefix` starts the usage messages.

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::Path;
 
 use etcdha_model::NodeName;
+use etcdha_model::request::CertificateRequest;
 
 use super::finding::{FileLocation, Findings};
 use super::pairs::{LocatedCert, Node};
@@ -70,7 +71,7 @@ impl<'a> Seen<'a> {
                     facts.issuer.text,
                     format_location(other.get().at)
                 );
-                let fix = "reissue one of them: etcdha certs renew".to_owned();
+                let fix = format!("reissue one of them: {}", CertificateRequest::RENEW);
                 findings.warning(Rule::DuplicateSerial, cert.at, message, fix);
             }
         }
@@ -81,8 +82,11 @@ impl<'a> Seen<'a> {
                 "its key is also that of {}: stealing one compromises both",
                 format_location(other.at)
             );
-            let fix = "reissue one of them with a key of its own: etcdha certs renew --new-key";
-            findings.warning(Rule::SharedKey, cert.at, message, fix.to_owned());
+            let fix = format!(
+                "reissue one of them with a key of its own: {}",
+                CertificateRequest::RENEW_WITH_NEW_KEYS
+            );
+            findings.warning(Rule::SharedKey, cert.at, message, fix);
         }
         if holders.len() < MAX_COMPARED {
             holders.push(cert);
@@ -101,7 +105,10 @@ impl<'a> Seen<'a> {
                 "{} is the same certificate and key",
                 format_location(other.at)
             );
-            let fix = "give every node a pair of its own: etcdha certs renew --new-key".to_owned();
+            let fix = format!(
+                "give every node a pair of its own: {}",
+                CertificateRequest::RENEW_WITH_NEW_KEYS
+            );
             findings.warning(Rule::SharedByNodes, cert.at, message, fix);
         }
         // Two entries from different nodes suffice: any later node differs from one of them.

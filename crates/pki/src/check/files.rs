@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
+use etcdha_model::request::CertificateRequest;
 use etcdha_model::shell_word;
 
 use super::expected::is_key_name;
@@ -44,7 +45,10 @@ fn readable(node: &Node<'_>, parsed: &ParsedFile<'_>, findings: &mut Findings) {
             InspectError::Mislabelled { .. } | InspectError::Unsupported { .. } => Rule::WrongKind,
             _ => Rule::DamagedPem,
         };
-        let fix = "restore the file from a backup, or reissue it: etcdha certs renew".to_owned();
+        let fix = format!(
+            "restore the file from a backup, or reissue it: {}",
+            CertificateRequest::RENEW
+        );
         findings.error(rule, at, error.to_string(), fix);
     }
     let path = &parsed.file.path;

@@ -9,8 +9,11 @@ use crate::inspect::{
     Authorities, CertificateFacts, DIGITAL_SIGNATURE, IssuerMismatch, SERVER_AUTH,
     broken_constraint, chain_to, other_key_id,
 };
+use etcdha_model::request::CertificateRequest;
 
-const REISSUE: &str = "reissue it: etcdha certs renew";
+fn reissue_advice() -> String {
+    format!("reissue it: {}", CertificateRequest::RENEW)
+}
 
 /// Runs the rules on all certificates outside the CA's files.
 pub(super) fn check(node: &Node<'_>, trusted: &[CertificateFacts], findings: &mut Findings) {
@@ -54,7 +57,7 @@ fn trust(
     };
     if let Some(why) = other_key_id(leaf, issuer) {
         let message = format!("{why}; etcd accepts that, openssl does not");
-        findings.warning(Rule::KeyIdMismatch, cert.at, message, REISSUE.to_owned());
+        findings.warning(Rule::KeyIdMismatch, cert.at, message, reissue_advice());
     }
     for (below, ca) in chain.iter().enumerate() {
         // Trusted CAs are checked in their own files.
@@ -107,9 +110,11 @@ fn untrusted(
         .find(|why| matches!(why, IssuerMismatch::Unverifiable { .. }));
     if let Some(why) = same_name {
         let message = why.to_string();
-        let fix =
-            "put the CA that signed it in the trust bundle, or reissue it: etcdha certs renew";
-        findings.error(Rule::WrongCaSameName, cert.at, message, fix.to_owned());
+        let fix = format!(
+            "put the CA that signed it in the trust bundle, or reissue it: {}",
+            CertificateRequest::RENEW
+        );
+        findings.error(Rule::WrongCaSameName, cert.at, message, fix);
     } else if looks_the_same {
         // Tools differ in the string types they write; Go, and so etcd, compares bytes.
         let message = format!(
@@ -117,13 +122,13 @@ fn untrusted(
              another CA",
             cert.facts.issuer.text
         );
-        findings.error(Rule::WrongCaSameName, cert.at, message, REISSUE.to_owned());
+        findings.error(Rule::WrongCaSameName, cert.at, message, reissue_advice());
     } else if let Some(why) = unverifiable {
         findings.error(
             Rule::Unverifiable,
             cert.at,
             why.to_string(),
-            REISSUE.to_owned(),
+            reissue_advice(),
         );
     } else {
         let names = reasons.iter().filter_map(|why| match why {
@@ -140,7 +145,7 @@ fn untrusted(
             cert.facts.issuer.text,
             names.join(", ")
         );
-        findings.error(Rule::NotSignedByCa, cert.at, message, REISSUE.to_owned());
+        findings.error(Rule::NotSignedByCa, cert.at, message, reissue_advice());
     }
 }
 
@@ -151,7 +156,7 @@ fn usage(cert: &LocatedCert<'_>, used_as: PairUse, findings: &mut Findings) {
         let message = format!(
             "the {used_as} certificate is a CA: whoever holds its key can issue certificates"
         );
-        findings.error(Rule::LeafIsCa, cert.at, message, REISSUE.to_owned());
+        findings.error(Rule::LeafIsCa, cert.at, message, reissue_advice());
     }
     let missing: Vec<&str> = used_as
         .usages()
@@ -173,7 +178,7 @@ fn usage(cert: &LocatedCert<'_>, used_as: PairUse, findings: &mut Findings) {
             "its extended key usage is {found}, a {used_as} certificate needs {}{reason}",
             used_as.usages().join(" and ")
         );
-        findings.error(Rule::MissingUsage, cert.at, message, REISSUE.to_owned());
+        findings.error(Rule::MissingUsage, cert.at, message, reissue_advice());
     }
     let has_server_auth = facts
         .extensions
@@ -185,7 +190,7 @@ fn usage(cert: &LocatedCert<'_>, used_as: PairUse, findings: &mut Findings) {
             "its extended key usage is {found}: a client certificate needs client auth only, with \
              this one a client can pose as a server"
         );
-        findings.warning(Rule::NeedlessUsage, cert.at, message, REISSUE.to_owned());
+        findings.warning(Rule::NeedlessUsage, cert.at, message, reissue_advice());
     }
     if !facts.extensions.allows_key_usage(DIGITAL_SIGNATURE) {
         let found = facts
@@ -195,7 +200,7 @@ fn usage(cert: &LocatedCert<'_>, used_as: PairUse, findings: &mut Findings) {
             .unwrap_or_default()
             .join(", ");
         let message = format!("its key usage is {found}, expected digital signature among them");
-        findings.warning(Rule::KeyUsage, cert.at, message, REISSUE.to_owned());
+        findings.warning(Rule::KeyUsage, cert.at, message, reissue_advice());
     }
 }
 

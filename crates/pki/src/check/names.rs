@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use etcdha_model::Host;
+use etcdha_model::request::CertificateRequest;
 use jiff::Timestamp;
 
 use super::finding::{Findings, Severity};
@@ -11,7 +12,12 @@ use super::rule::Rule;
 use super::tree::PairUse;
 use crate::inspect::covers;
 
-const REISSUE: &str = "reissue it with the names of the cluster file: etcdha certs renew";
+fn reissue_advice() -> String {
+    format!(
+        "reissue it with the names of the cluster file: {}",
+        CertificateRequest::RENEW
+    )
+}
 
 /// Runs the rules on names.
 pub(super) fn check(
@@ -28,7 +34,7 @@ pub(super) fn check(
         let message = format!(
             "the {used_as} certificate carries no DNS name or address; the common name does not count"
         );
-        return findings.error(Rule::NoNames, cert.at, message, REISSUE.to_owned());
+        return findings.error(Rule::NoNames, cert.at, message, reissue_advice());
     }
     addresses(node, cert, used_as, findings);
     dns_names(node, cert, findings);
@@ -61,7 +67,7 @@ fn addresses(node: &Node<'_>, cert: &LocatedCert<'_>, used_as: PairUse, findings
             "the {used_as} certificate lacks {what}{address}, found {}{among_names}",
             listed_names(cert)
         );
-        findings.error(Rule::MissingAddress, cert.at, message, REISSUE.to_owned());
+        findings.error(Rule::MissingAddress, cert.at, message, reissue_advice());
     }
 }
 
@@ -75,7 +81,7 @@ fn dns_names(node: &Node<'_>, cert: &LocatedCert<'_>, findings: &mut Findings) {
                 Rule::MissingName,
                 cert.at,
                 message,
-                REISSUE.to_owned(),
+                reissue_advice(),
             );
         }
     };
@@ -138,7 +144,7 @@ fn loopbacks(node: &Node<'_>, cert: &LocatedCert<'_>, used_as: PairUse, findings
         Rule::MissingLoopback,
         cert.at,
         message,
-        REISSUE.to_owned(),
+        reissue_advice(),
     );
 }
 

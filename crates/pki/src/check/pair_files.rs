@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use etcdha_model::request::{CertificateRequest, SetupRequest};
 use etcdha_model::shell_word;
 
 use super::finding::{FileLocation, Findings};
@@ -12,7 +13,9 @@ use crate::inspect::{
     Contents, Item, KeyEncoding, KeyFamily, Material, PrivateKeyFacts, key_matches, signed_by,
 };
 
-const REISSUE: &str = "reissue the pair: etcdha certs renew";
+fn reissue_advice() -> String {
+    format!("reissue the pair: {}", CertificateRequest::RENEW)
+}
 
 /// Runs the rules on pairs.
 pub(super) fn check(node: &Node<'_>, findings: &mut Findings) {
@@ -33,7 +36,7 @@ fn presence(node: &Node<'_>, pair: &Pair, findings: &mut Findings) {
         return;
     };
     let (at_cert, at_key) = (node.at(&pair.cert, None), node.at(&pair.key, None));
-    let fix = "etcdha certs gen".to_owned();
+    let fix = SetupRequest::ISSUE.to_string();
     match (node.file(&pair.cert), node.file(&pair.key)) {
         (None, _) if used_as == PairUse::Ca => {
             let message = "the CA certificate is not there: nothing can be verified".to_owned();
@@ -49,7 +52,7 @@ fn presence(node: &Node<'_>, pair: &Pair, findings: &mut Findings) {
         }
         (Some(cert), None) if used_as != PairUse::Ca && cert.private_key().is_none() => {
             let message = format!("its private key {} is not there", pair.key.display());
-            let fix = REISSUE.to_owned();
+            let fix = reissue_advice();
             findings.error(Rule::CertificateWithoutKey, at_cert, message, fix);
         }
         (Some(_), _) => {}
@@ -71,7 +74,7 @@ fn kinds(node: &Node<'_>, pair: &Pair, findings: &mut Findings) {
     let fix = if swapped {
         format!("swap {} and {}", pair.cert.display(), pair.key.display())
     } else {
-        REISSUE.to_owned()
+        reissue_advice()
     };
     let readable = |contents: &&Contents| contents.readable().next().is_some();
     if let Some(found) = in_cert
@@ -167,7 +170,7 @@ fn key(node: &Node<'_>, pair: &Pair, findings: &mut Findings) {
             pair.cert.display(),
             certificate.public_key
         );
-        findings.error(Rule::KeyMismatch, at, message, REISSUE.to_owned());
+        findings.error(Rule::KeyMismatch, at, message, reissue_advice());
     }
     usable(at, pair, private, findings);
 }
@@ -196,7 +199,7 @@ fn usable(at: FileLocation<'_>, pair: &Pair, private: &PrivateKeyFacts, findings
         let message = format!(
             "a private key of kind {name} cannot serve TLS, expected RSA, ECDSA or Ed25519"
         );
-        findings.error(Rule::UnusableKey, at, message, REISSUE.to_owned());
+        findings.error(Rule::UnusableKey, at, message, reissue_advice());
     }
 }
 

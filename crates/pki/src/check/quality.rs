@@ -12,6 +12,7 @@ use crate::inspect::{
     CertificateFacts, Contents, CrlFacts, CrlFlaw, Curve, ExtensionFacts, Format, KeyFamily,
     Material, Revocation, SerialNumber, ValidityStatus,
 };
+use etcdha_model::request::{CertificateRequest, SetupRequest};
 
 /// The shortest RSA key that NIST (SP 800-57) and the CA/Browser Forum accept; etcd accepts
 /// shorter.
@@ -43,7 +44,7 @@ pub(super) fn check(node: &Node<'_>, request: &CheckRequest, findings: &mut Find
         if crl.is_stale(request.now) {
             let next = crl.next_update.map(date).unwrap_or_default();
             let message = format!("the next CRL was due on {next}");
-            let fix = "make a new one: etcdha certs revoke".to_owned();
+            let fix = format!("make a new one: {}", SetupRequest::RefreshRevocations(None));
             findings.warning(Rule::StaleCrl, at, message, fix);
         }
     }
@@ -154,10 +155,10 @@ fn lifetime(
     findings: &mut Findings,
 ) {
     let renew = match (facts.is_ca(), facts.self_signed) {
-        (true, false) => "have its issuer renew it",
-        (true, true) if facts.not_after >= request.now => "etcdha certs renew-ca",
-        (false, _) if !is_of_kubernetes => "etcdha certs renew",
-        _ => "etcdha certs renew --all",
+        (true, false) => "have its issuer renew it".to_owned(),
+        (true, true) if facts.not_after >= request.now => CertificateRequest::RENEW_CA.to_string(),
+        (false, _) if !is_of_kubernetes => CertificateRequest::RENEW.to_string(),
+        _ => CertificateRequest::RENEW_ALL.to_string(),
     };
     let until = date(facts.not_after);
     match facts.validity_at(request.now) {
@@ -171,11 +172,11 @@ fn lifetime(
         }
         ValidityStatus::Expired { days_ago } => {
             let message = format!("it expired on {until}, {} ago", days(days_ago));
-            findings.error(Rule::Expired, at, message, renew.to_owned());
+            findings.error(Rule::Expired, at, message, renew);
         }
         ValidityStatus::Valid { days_left } if days_left < request.warn_days => {
             let message = format!("it expires on {until}, in {}", days(days_left));
-            findings.warning(Rule::ExpiresSoon, at, message, renew.to_owned());
+            findings.warning(Rule::ExpiresSoon, at, message, renew);
         }
         ValidityStatus::Valid { .. } => {}
     }
@@ -192,7 +193,12 @@ fn days(count: i64) -> String {
 fn strength(cert: &LocatedCert<'_>, findings: &mut Findings) {
     let facts = cert.facts;
     let key = &facts.public_key;
-    let reissue = || "reissue it with ECDSA P-256 or RSA 2048: etcdha certs renew".to_owned();
+    let reissue = || {
+        format!(
+            "reissue it with ECDSA P-256 or RSA 2048: {}",
+            CertificateRequest::RENEW
+        )
+    };
     match (&key.algorithm, key.bits) {
         (KeyFamily::Rsa, Some(bits)) if bits < MIN_RSA_BITS => {
             let message =
@@ -228,7 +234,10 @@ fn dns_names(at: FileLocation<'_>, extensions: &ExtensionFacts, findings: &mut F
     let names = &extensions.names.dns;
     if names.iter().any(|name| name.trim().is_empty()) {
         let message = format!("one of its DNS names is empty, \"\" was listed in hosts: {REFUSED}");
-        let fix = "remove \"\" from hosts and reissue it: etcdha certs renew".to_owned();
+        let fix = format!(
+            "remove \"\" from hosts and reissue it: {}",
+            CertificateRequest::RENEW
+        );
         findings.error(Rule::EmptyName, at, message, fix);
     }
     let malformed = |name: &&String| {
@@ -241,7 +250,10 @@ fn dns_names(at: FileLocation<'_>, extensions: &ExtensionFacts, findings: &mut F
             "its DNS name {name:?} is invalid, expected labels of 1 to 63 characters between dots: \
              {REFUSED}"
         );
-        let fix = "correct it in hosts and reissue it: etcdha certs renew".to_owned();
+        let fix = format!(
+            "correct it in hosts and reissue it: {}",
+            CertificateRequest::RENEW
+        );
         findings.error(Rule::MalformedName, at, message, fix);
     }
 }
@@ -257,11 +269,14 @@ fn negative_serial(cert: &LocatedCert<'_>, findings: &mut Findings) {
         cert.facts.serial
     );
     let fix = if cert.facts.is_ca() {
-        "replace the CA by one with a positive serial number, before the next upgrade"
+        "replace the CA by one with a positive serial number, before the next upgrade".to_owned()
     } else {
-        "reissue it, before the next upgrade: etcdha certs renew"
+        format!(
+            "reissue it, before the next upgrade: {}",
+            CertificateRequest::RENEW
+        )
     };
-    findings.error(Rule::NegativeSerial, cert.at, message, fix.to_owned());
+    findings.error(Rule::NegativeSerial, cert.at, message, fix);
 }
 
 fn revoked(cert: &LocatedCert<'_>, crls: &[IndexedCrl<'_>], findings: &mut Findings) {
@@ -291,7 +306,10 @@ fn revoked(cert: &LocatedCert<'_>, crls: &[IndexedCrl<'_>], findings: &mut Findi
             at.path.display()
         );
         // A thief of the key could use a new certificate too, since etcd presents it to everyone.
-        let fix = "issue a new one with a new key: etcdha certs renew --new-key".to_owned();
+        let fix = format!(
+            "issue a new one with a new key: {}",
+            CertificateRequest::RENEW_WITH_NEW_KEYS
+        );
         findings.error(Rule::Revoked, cert.at, message, fix);
     }
 }

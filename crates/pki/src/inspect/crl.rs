@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use etcdha_model::request::SetupRequest;
 use etcdha_model::{EtcdVersion, shell_word};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -143,11 +144,11 @@ impl CrlFlaw {
     }
 
     /// Returns the command that rewrites the file in the form that all releases read.
-    pub fn fix(self, path: &str) -> String {
-        let path = shell_word(path);
+    pub fn fix(self, file: &str) -> String {
+        let path = shell_word(file);
         match self {
             // A list of another version needs a new signature.
-            Self::Version1 => format!("etcdha certs revoke --refresh --crl {path}"),
+            Self::Version1 => SetupRequest::RefreshRevocations(Some(file.into())).to_string(),
             Self::Pem => format!("openssl crl -in {path} -outform der -out {path}"),
             Self::TrailingBytes => {
                 format!("openssl crl -inform der -in {path} -outform der -out {path}")

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use etcdha_model::request::WorkflowRequest;
 use serde::{Deserialize, Serialize};
 
 use super::{Operation, tool};
@@ -21,7 +22,7 @@ impl fmt::Display for CleanFrontend {
 
 impl Operation for CleanFrontend {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("etcdha apply")
+        Reversibility::Irreversible(WorkflowRequest::Apply.to_string())
     }
 
     async fn run(

@@ -27,7 +27,7 @@ impl fmt::Display for Compact {
 
 impl Operation for Compact {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("history is gone")
+        Reversibility::Irreversible("history is gone".into())
     }
 
     async fn run(

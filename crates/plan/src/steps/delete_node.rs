@@ -35,7 +35,7 @@ impl DeleteNode {
 
 impl Operation for DeleteNode {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("its labels are lost")
+        Reversibility::Irreversible("its labels are lost".into())
     }
 
     async fn run(

@@ -4,6 +4,7 @@ use std::fmt;
 
 use etcdha_clients::etcd::{Connection, observe_settled};
 use etcdha_model::bytes;
+use etcdha_model::request::Request;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -58,11 +59,12 @@ impl Operation for Disarm {
             {
                 let status = connection.status().await?;
                 return Err(StepError::Missing(format!(
-                    "{url} is still over its quota, with {} in use of {}. If most is in use, delete keys, \
-                     or raise etcd.quotaBackendBytes and run etcdha member restart --settings. Then: \
-                     etcdha etcd defrag --nospace",
+                    "{url} is still over its quota, with {} in use of {}. If most is in use, \
+                     delete keys, or raise etcd.quotaBackendBytes and run {}. Then: {}",
                     bytes(status.db_in_use),
-                    bytes(status.db_size)
+                    bytes(status.db_size),
+                    Request::APPLY_SETTINGS,
+                    Request::EndNospace
                 )));
             }
             written?;

@@ -9,6 +9,7 @@ use etcdha_formats::datadir::wal::SEGMENT_NAME;
 use etcdha_host::node::Node;
 use etcdha_host::{files, stat};
 use etcdha_model::RefusalId;
+use etcdha_model::request::WorkflowRequest;
 use serde::{Deserialize, Serialize};
 
 use super::kubeadm_reset::ETCD_MANIFEST;
@@ -135,8 +136,8 @@ impl Operation for KubeadmInit {
         match self.part {
             InitPart::Preflight => Reversibility::NotNeeded,
             InitPart::Ca => Reversibility::Leaves("the new CA is kept"),
-            InitPart::Cluster => Reversibility::Irreversible("etcdha reset"),
-            InitPart::Restored => Reversibility::Irreversible("the nodes begin to use it"),
+            InitPart::Cluster => Reversibility::Irreversible(WorkflowRequest::Reset.to_string()),
+            InitPart::Restored => Reversibility::Irreversible("the nodes begin to use it".into()),
         }
     }
 
@@ -182,7 +183,8 @@ impl Operation for KubeadmInit {
                 "the nodes may be using the control plane of {on} by now"
             ))),
             InitPart::Cluster => Err(StepError::Missing(format!(
-                "{on} may have a control plane by now; etcdha reset removes it"
+                "{on} may have a control plane by now; {} removes it",
+                WorkflowRequest::Reset
             ))),
         }
     }

@@ -83,7 +83,7 @@ impl Operation for KubeadmJoin {
     fn reversibility(&self) -> Reversibility {
         match self.part {
             JoinPart::ControlPlane => Reversibility::Leaves("certificates stay"),
-            JoinPart::Node | JoinPart::Mark => Reversibility::Irreversible("kubeadm reset"),
+            JoinPart::Node | JoinPart::Mark => Reversibility::Irreversible("kubeadm reset".into()),
         }
     }
 

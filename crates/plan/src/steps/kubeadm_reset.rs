@@ -37,7 +37,7 @@ impl fmt::Display for KubeadmReset {
 
 impl Operation for KubeadmReset {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("join it again")
+        Reversibility::Irreversible("join it again".into())
     }
 
     async fn run(

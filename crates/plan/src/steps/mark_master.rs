@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use etcdha_model::request::WorkflowRequest;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -40,7 +41,7 @@ impl fmt::Display for MarkMaster {
 
 impl Operation for MarkMaster {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("etcdha reset")
+        Reversibility::Irreversible(WorkflowRequest::Reset.to_string())
     }
 
     async fn run(

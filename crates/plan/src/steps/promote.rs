@@ -36,7 +36,7 @@ impl fmt::Display for Promote {
 
 impl Operation for Promote {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("remove it")
+        Reversibility::Irreversible("remove it".into())
     }
 
     async fn run(

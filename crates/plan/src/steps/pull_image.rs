@@ -5,6 +5,7 @@ use std::fmt;
 use etcdha_host::containerd::{self, CTR, IMAGE_TIMEOUT};
 use etcdha_host::kubeadm;
 use etcdha_model::RefusalId;
+use etcdha_model::request::WorkflowRequest;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -66,9 +67,13 @@ impl Operation for PullImage {
             Err(StepError::Missing(why)) => Err(StepError::Refused {
                 id: RefusalId::ImageMissing,
                 what: format!("{on} can't get the image {image}\n{why}"),
-                fix: "import it there, or pass another with --image to etcdha etcd upgrade or \
-                      etcdha etcd downgrade"
-                    .to_owned(),
+                fix: format!(
+                    "import it there, or pass another with --image to {} or {}",
+                    WorkflowRequest::ChooseRelease {
+                        is_downgrade: false
+                    },
+                    WorkflowRequest::ChooseRelease { is_downgrade: true }
+                ),
             }),
             pulled => pulled.map(|()| Outcome::Plain),
         }

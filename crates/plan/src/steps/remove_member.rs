@@ -4,6 +4,7 @@ use std::fmt;
 
 use etcdha_clients::etcd::{Membership, observe};
 use etcdha_model::MemberId;
+use etcdha_model::request::Request;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -35,7 +36,7 @@ impl fmt::Display for RemoveMember {
 
 impl Operation for RemoveMember {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("etcdha member add")
+        Reversibility::Irreversible(Request::add(Vec::new()).to_string())
     }
 
     async fn run(

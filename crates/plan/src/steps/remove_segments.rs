@@ -50,7 +50,7 @@ impl fmt::Display for RemoveSegments {
 
 impl Operation for RemoveSegments {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("they are gone")
+        Reversibility::Irreversible("they are gone".into())
     }
 
     async fn run(

@@ -38,7 +38,7 @@ impl fmt::Display for RemoveSnapshot {
 
 impl Operation for RemoveSnapshot {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("it is gone")
+        Reversibility::Irreversible("it is gone".into())
     }
 
     async fn run(

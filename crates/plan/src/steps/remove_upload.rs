@@ -35,7 +35,7 @@ impl fmt::Display for RemoveUpload {
 
 impl Operation for RemoveUpload {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("it is gone")
+        Reversibility::Irreversible("it is gone".into())
     }
 
     async fn run(

@@ -43,7 +43,7 @@ impl fmt::Display for ReplaceAddress {
 
 impl Operation for ReplaceAddress {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("the old address is gone")
+        Reversibility::Irreversible("the old address is gone".into())
     }
 
     async fn run(

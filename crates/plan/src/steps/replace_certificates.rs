@@ -39,7 +39,7 @@ impl fmt::Display for ReplaceCertificates {
 impl Operation for ReplaceCertificates {
     fn reversibility(&self) -> Reversibility {
         // The old ones may have expired, or no longer suit a process that has restarted since.
-        Reversibility::Irreversible("go on instead")
+        Reversibility::Irreversible("go on instead".into())
     }
 
     async fn run(

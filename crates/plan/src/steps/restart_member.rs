@@ -7,6 +7,7 @@ use etcdha_clients::etcd::{ClusterView, observe, observe_settled};
 use etcdha_host::files;
 use etcdha_host::node::Node;
 use etcdha_host::systemd::{launch, property};
+use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_model::{EtcdVersion, MemberId};
 use serde::{Deserialize, Serialize};
 
@@ -198,7 +199,8 @@ impl RestartMember {
             None if was_readable => {
                 return Err(StepError::Missing(format!(
                     "{on} has the files of etcd {old} again, but its database can no longer be \
-                     read, so it is unknown whether that release starts; look with etcdha status"
+                     read, so it is unknown whether that release starts; look with {}",
+                    Query::Status
                 )));
             }
             None => return Ok(()),
@@ -253,8 +255,8 @@ impl RestartMember {
             .collect();
         if !is_newer.is_empty() && is_newer.iter().all(|is_newer| *is_newer == Some(true)) {
             return Err(StepError::Missing(format!(
-                "all members are upgraded, so etcd {old} can't start any more; finish with etcdha \
-                 resume"
+                "all members are upgraded, so etcd {old} can't start any more; finish with {}",
+                WorkflowRequest::Resume
             )));
         }
         if needed.is_none() && !is_newer.contains(&Some(false)) {
@@ -368,8 +370,8 @@ impl RestartMember {
 
 fn data_is_upgraded(on: &str, old: &EtcdVersion, (major, minor): (u64, u64)) -> StepError {
     StepError::Missing(format!(
-        "the data of {on} needs etcd {major}.{minor}, so {old} can't start on it; finish with \
-         etcdha resume"
+        "the data of {on} needs etcd {major}.{minor}, so {old} can't start on it; finish with {}",
+        WorkflowRequest::Resume
     ))
 }
 

@@ -83,7 +83,7 @@ impl fmt::Display for RetireMember {
 
 impl Operation for RetireMember {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("its files are kept")
+        Reversibility::Irreversible("its files are kept".into())
     }
 
     async fn run(

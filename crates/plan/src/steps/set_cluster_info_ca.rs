@@ -37,7 +37,7 @@ impl fmt::Display for SetClusterInfoCa {
 
 impl Operation for SetClusterInfoCa {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("go on instead")
+        Reversibility::Irreversible("go on instead".into())
     }
 
     async fn run(

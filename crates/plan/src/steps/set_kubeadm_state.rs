@@ -9,6 +9,7 @@ use std::fmt;
 use etcdha_clients::apiserver::KubeadmConfigMap;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_model::ApiserverUrl;
+use etcdha_model::request::Query;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -35,7 +36,7 @@ impl fmt::Display for SetKubeadmState {
 
 impl Operation for SetKubeadmState {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("the flag stays")
+        Reversibility::Irreversible("the flag stays".into())
     }
 
     fn nodes(&self) -> Vec<&str> {
@@ -56,7 +57,10 @@ impl Operation for SetKubeadmState {
             .set(context)
             .await
             .unwrap_or_else(|why| Outcome::Noted {
-                text: format!("kubeadm-config was NOT changed ({why}); see etcdha status"),
+                text: format!(
+                    "kubeadm-config was NOT changed ({why}); see {}",
+                    Query::Status
+                ),
             }))
     }
 }

@@ -45,7 +45,7 @@ impl Operation for StartPod {
     fn reversibility(&self) -> Reversibility {
         match self.member {
             Some(_) => Reversibility::Exact,
-            None => Reversibility::Irreversible("it is left to run"),
+            None => Reversibility::Irreversible("it is left to run".into()),
         }
     }
 

@@ -116,7 +116,7 @@ impl fmt::Display for StoreCa {
 
 impl Operation for StoreCa {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("go on instead")
+        Reversibility::Irreversible("go on instead".into())
     }
 
     async fn run(

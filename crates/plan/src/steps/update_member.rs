@@ -46,7 +46,7 @@ impl fmt::Display for UpdateMember {
 impl Operation for UpdateMember {
     fn reversibility(&self) -> Reversibility {
         match self.deadline_seconds {
-            Some(_) => Reversibility::Irreversible("the old URL is gone"),
+            Some(_) => Reversibility::Irreversible("the old URL is gone".into()),
             None => Reversibility::Exact,
         }
     }

@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use etcdha_model::NodeName;
+use etcdha_model::request::Query;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -51,7 +52,8 @@ impl Operation for VerifyNoWrites {
                     expected: "no new write".into(),
                     found: format!(
                         "a client's write at term {term}, index {index}, which the restore would \
-                         lose: the cluster has had a leader meanwhile (see etcdha status)"
+                         lose: the cluster has had a leader meanwhile (see {})",
+                        Query::Status
                     ),
                 });
             }

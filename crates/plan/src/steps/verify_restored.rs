@@ -39,7 +39,7 @@ impl fmt::Display for VerifyRestored {
 impl Operation for VerifyRestored {
     fn reversibility(&self) -> Reversibility {
         // From here on clients may write.
-        Reversibility::Irreversible("old data is kept")
+        Reversibility::Irreversible("old data is kept".into())
     }
 
     async fn run(

@@ -9,6 +9,7 @@ use etcdha_clients::apiserver::{ApiAccess, ProbeObject, StoredForm};
 use etcdha_clients::etcd::{ClusterError, Connection, connect_all};
 use etcdha_host::Hosts;
 use etcdha_host::node::Node;
+use etcdha_model::request::{RepointRequest, ServerSelection};
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -49,9 +50,9 @@ impl Operation for VerifyWriteThrough {
     fn reversibility(&self) -> Reversibility {
         // A rollback restarts apiservers, and must wait for each one as the original change does.
         if self.is_same_manifest {
-            Reversibility::Irreversible("it is left to run")
+            Reversibility::Irreversible("it is left to run".into())
         } else {
-            Reversibility::Irreversible("etcdha etcd repoint --servers previous")
+            Reversibility::Irreversible(RepointRequest::new(ServerSelection::Previous).to_string())
         }
     }
 

@@ -12,6 +12,7 @@ use etcdha_host::node::Node;
 use etcdha_host::processes::Process;
 use etcdha_host::systemd;
 use etcdha_manifest::frontend_job;
+use etcdha_model::request::FrontEndRequest;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -103,9 +104,15 @@ impl WaitFrontend {
 
     fn reason(&self, node: &Node, waited: Duration) -> String {
         let Some(unit) = &self.unit else {
-            return "its pod does not run; the node needs the image and a running kubelet. A unit \
-                    needs neither: etcdha frontend install --as systemd"
-                .into();
+            return format!(
+                "its pod does not run; the node needs the image and a running kubelet. A unit \
+                 needs neither: {}",
+                FrontEndRequest::Install {
+                    names: Vec::new(),
+                    kind: Some("systemd".into()),
+                    image: None
+                }
+            );
         };
         // The unit was started just before the wait began.
         let log = systemd::recent_log(&node.host, unit, waited.as_secs() + 5);

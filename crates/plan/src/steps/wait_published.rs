@@ -58,7 +58,7 @@ impl Operation for WaitPublished {
     fn reversibility(&self) -> Reversibility {
         match self.flag {
             // A rollback would restart a working member only to make it unsafe again.
-            Some(_) => Reversibility::Irreversible("the flag stays"),
+            Some(_) => Reversibility::Irreversible("the flag stays".into()),
             None => Reversibility::NotNeeded,
         }
     }

@@ -54,7 +54,7 @@ impl fmt::Display for WaitRestarted {
 impl Operation for WaitRestarted {
     fn reversibility(&self) -> Reversibility {
         // A later failure is another member's, and no reason to restart one that works.
-        Reversibility::Irreversible("it works")
+        Reversibility::Irreversible("it works".into())
     }
 
     async fn run(

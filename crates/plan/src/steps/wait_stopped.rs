@@ -15,6 +15,7 @@ use etcdha_host::files;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{EtcdUrl, Host, NodeName, PeerUrl};
 use serde::{Deserialize, Serialize};
 
@@ -182,9 +183,9 @@ pub(super) async fn ensure_stopped(
     member: &DataSwap,
 ) -> Result<(), StepError> {
     let how = if member.is_service {
-        "; stop its service, then: etcdha undo"
+        format!("; stop its service, then: {}", WorkflowRequest::Undo)
     } else {
-        ""
+        String::new()
     };
     let check = async || {
         let running = member_runs(hosts, node, member.into()).await?;

@@ -40,7 +40,7 @@ impl fmt::Display for WaitTls {
 impl Operation for WaitTls {
     fn reversibility(&self) -> Reversibility {
         // A rollback past this step would restart one working member after another.
-        Reversibility::Irreversible("TLS stays")
+        Reversibility::Irreversible("TLS stays".into())
     }
 
     async fn run(

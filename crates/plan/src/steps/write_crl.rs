@@ -68,7 +68,7 @@ impl fmt::Display for CrlWrite {
 impl Operation for CrlWrite {
     fn reversibility(&self) -> Reversibility {
         // A revocation must never be forgotten.
-        Reversibility::Irreversible("issue a new certificate instead")
+        Reversibility::Irreversible("issue a new certificate instead".into())
     }
 
     async fn run(

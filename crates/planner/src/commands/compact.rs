@@ -1,12 +1,12 @@
 //! `compact`: drops old revisions.
 
 use etcdha_inventory::Inventory;
-use etcdha_model::{Refusal, RefusalId, Revision};
+use etcdha_model::{Refusal, RefusalId, Revision, advice};
 use etcdha_plan::{Action, Compact, Plan, Step, Target};
 
 use crate::guards::health::require_quorum;
 use crate::guards::known::{require_cluster, require_present};
-use crate::request::Compaction;
+use crate::request::{Compaction, Request};
 
 pub(super) fn plan(inventory: &Inventory, compaction: Compaction) -> Result<Plan, Refusal> {
     let (spec, view) = require_cluster(inventory)?;
@@ -18,7 +18,10 @@ pub(super) fn plan(inventory: &Inventory, compaction: Compaction) -> Result<Plan
         return Err(Refusal::new(
             RefusalId::RevisionAhead,
             format!("found revision {revision}, expected at most the cluster's, {current}"),
-            "to drop all history: etcdha etcd compact --keep-revisions 0",
+            advice!(
+                "to drop all history: {}",
+                Request::Compact(Compaction::Keep(0))
+            ),
         ));
     }
     let mut plan = Plan {
@@ -32,11 +35,11 @@ pub(super) fn plan(inventory: &Inventory, compaction: Compaction) -> Result<Plan
     if history.compacted_to.is_none_or(|done| done.0 < revision) {
         let action = Action::Compact(Compact { revision });
         plan.steps.push(Step::new(Target::Cluster, action));
-        plan.notes.push(
+        plan.notes.push(format!(
             "Watchers that are further behind have to list again. The files shrink only with \
-             etcdha etcd defrag."
-                .to_owned(),
-        );
+                 {}.",
+            Request::DEFRAGMENT
+        ));
     }
     Ok(plan)
 }

@@ -1,9 +1,12 @@
 //! `defrag`: gives the free pages of the databases back, and ends the alarm NOSPACE.
 
 use etcdha_inventory::etcd::{MemberStatus, NOSPACE};
-use etcdha_model::{KILLED_WHILE_DEFRAGMENTING, NodeName, Refusal, RefusalId, bytes, counted};
+use etcdha_model::{
+    KILLED_WHILE_DEFRAGMENTING, NodeName, Refusal, RefusalId, advice, bytes, counted,
+};
 use etcdha_plan::{Action, Compact, Defragment, Disarm, Plan, Target};
 
+use crate::request::{Compaction, Request, WorkflowRequest};
 use crate::rolling::{Member, Rolling, RollingCluster};
 
 const COMMAND: &str = "defrag";
@@ -29,7 +32,7 @@ pub(super) fn plan(
         return Err(Refusal::new(
             RefusalId::AlarmRaised,
             what,
-            "etcdha etcd defrag --nospace",
+            Request::EndNospace,
         ));
     }
     let mut rolling = cluster.rolling()?;
@@ -116,7 +119,12 @@ fn step(
         return Err(Refusal::new(
             RefusalId::DefragUnsafe,
             what,
-            "first: etcdha etcd upgrade --to VERSION, with a late 3.5",
+            advice!(
+                "first: {}, with a late 3.5",
+                WorkflowRequest::ChooseRelease {
+                    is_downgrade: false
+                }
+            ),
         ));
     }
     let needed = status.db_in_use.saturating_add(SPARE_BYTES);
@@ -131,7 +139,10 @@ fn step(
             return Err(Refusal::new(
                 RefusalId::DiskSpace,
                 what,
-                "free up space there, or drop the history first: etcdha etcd compact --keep-revisions 0",
+                advice!(
+                    "free up space there, or drop the history first: {}",
+                    Request::Compact(Compaction::Keep(0))
+                ),
             ));
         }
         Some(_) => {}

@@ -61,7 +61,12 @@ pub fn needs(request: &Request) -> Vec<Part> {
         Request::Add(_) => add::NEEDS.into(),
         Request::Remove(_) | Request::Clean(_) => remove::NEEDS.into(),
         Request::Replace { .. } => [add::NEEDS, remove::NEEDS].concat(),
-        Request::Repoint(_) | Request::Workflow(_) => Vec::new(),
+        Request::Repoint(_)
+        | Request::Workflow(_)
+        | Request::Query(_)
+        | Request::Snapshot(_)
+        | Request::FrontEnd(_)
+        | Request::Setup(_) => Vec::new(),
         Request::Repair(_) => repair::NEEDS.into(),
         Request::Compact(_) | Request::Disarm => vec![Part::Etcd],
         Request::MoveLeader { .. } => {
@@ -99,7 +104,11 @@ pub fn plan(request: &Request, options: &Options, inventory: &Inventory) -> Resu
         Request::Certificates(request) => certificates::plan(request, options, inventory),
         Request::Disarm => alarm::plan(inventory),
         Request::Repair(request) => repair::plan(request, options, inventory),
-        Request::Workflow(_) => Err(not_collected("what this command observes for itself")),
+        Request::Workflow(_)
+        | Request::Query(_)
+        | Request::Snapshot(_)
+        | Request::FrontEnd(_)
+        | Request::Setup(_) => Err(not_collected("what this command observes for itself")),
         Request::ChangeRelease(target) => release::plan(inventory, target, options),
         Request::MoveLeader { to } => Ok(roles::move_leader(inventory, to.as_deref())?.0),
         Request::Promote(promote) => roles::promote(inventory, promote, options),
@@ -197,7 +206,13 @@ pub(crate) fn try_guards(
         }
         // A repointing needs a trial with the apiservers' own files, and the others collect more facts too.
         // The findings that advise a repair have asked its guards.
-        Request::Repoint(_) | Request::Workflow(_) | Request::Repair(_) => Ok(()),
+        Request::Repoint(_)
+        | Request::Workflow(_)
+        | Request::Query(_)
+        | Request::Snapshot(_)
+        | Request::FrontEnd(_)
+        | Request::Setup(_)
+        | Request::Repair(_) => Ok(()),
         Request::MoveLeader { .. }
         | Request::Promote(_)
         | Request::Compact(_)

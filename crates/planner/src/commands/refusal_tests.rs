@@ -116,3 +116,33 @@ fn only_a_member_that_works_leads_or_gets_a_vote() {
         members[1].info.is_learner = true;
     });
 }
+
+#[test]
+fn the_command_that_a_refusal_names_makes_way_for_the_refused_one() {
+    type Change = fn(&mut Inventory);
+    let with_learner =
+        |inventory: &mut Inventory| etcd(inventory).members[2].info.is_learner = true;
+    let cases: [(_, Change); 3] = [
+        (Request::DEFRAGMENT, fill),
+        (Request::MoveLeader { to: None }, fill),
+        (Request::RESTART, with_learner),
+    ];
+    for (request, change) in cases {
+        let mut inventory = inventory(&spec_of(3), view(&[1, 2, 3].map(|id| (id, true))), POD);
+        change(&mut inventory);
+        let options = Options::default();
+        let advice = super::plan(&request, &options, &inventory)
+            .unwrap_err()
+            .advice();
+        let first = advice.all_commands().next().unwrap();
+        let steps = super::plan(&first.request, &options, &inventory)
+            .unwrap()
+            .steps;
+        let after = crate::simulator::predict(inventory, &steps);
+        assert_eq!(
+            super::plan(&request, &options, &after).err(),
+            None,
+            "{advice}"
+        );
+    }
+}

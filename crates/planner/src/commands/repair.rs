@@ -10,7 +10,7 @@ use etcdha_inventory::control_plane::{ConfigMap, ELECTED};
 use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile};
 use etcdha_inventory::programs::{KUBELET, Service, ServiceRole, ServiceState};
 use etcdha_inventory::{HostFacts, Inventory, MANIFEST_DIR, Part};
-use etcdha_model::{ApiserverUrl, ClusterSpec, NodeName, Refusal, some_of};
+use etcdha_model::{ApiserverUrl, ClusterSpec, NodeName, Refusal, advice, some_of};
 use etcdha_plan::{
     Action, BootstrapKubelet, ChownFiles, CopyFromMaster, KUBELET_CONF, Plan, RemoveFile,
     RestartProgram, ResumeProgram, ReviveService, Starter, Step, WaitComponent,
@@ -119,11 +119,12 @@ fn ensure_not_held(inventory: &Inventory) -> Result<(), Refusal> {
         .runs
         .known()
         .and_then(|runs| runs.unfinished.as_ref());
+    let [resume, undo, abandon] = etcdha_inventory::UnfinishedRun::advice();
     match unfinished.filter(|_| inventory.is_held_by_run()) {
         Some(run) => Err(Refusal::new(
             etcdha_model::RefusalId::UnfinishedRun,
             &run.description,
-            etcdha_inventory::UnfinishedRun::ADVICE.join(", "),
+            advice!("{}, {}, {}", resume, undo, abandon),
         )),
         None => Ok(()),
     }

@@ -5,7 +5,7 @@
 use etcdha_inventory::etcd::{ClusterView, EntryFlaw, MemberView, Quorum};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{Inventory, PendingRemovals};
-use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, RefusalId, advice};
 
 use super::add::check_can_join;
 use crate::Request;
@@ -149,9 +149,10 @@ fn choose_strategy(
 
 fn still_healthy(name: &NodeName) -> Refusal {
     let what = format!("{name} is healthy, and no other host was named to take its place");
-    let fix = format!(
-        "name one with --with NAME; to rebuild its data anyway: etcdha member remove {name}, then \
-         etcdha member add {name}"
+    let fix = advice!(
+        "name one with --with NAME; to rebuild its data anyway: {}, then {}",
+        Request::remove(&name),
+        Request::add(vec![name.clone()])
     );
     Refusal::new(RefusalId::MemberLives, what, fix)
 }
@@ -160,8 +161,9 @@ fn already_member(old: &NodeName, new: &NodeName) -> Refusal {
     let what = format!(
         "{new} is a voting member already: without {old}, the cluster would tolerate fewer failures"
     );
-    let fix = format!(
-        "name a host that is not a member; to do without {old}: etcdha member remove {old}"
+    let fix = advice!(
+        "name a host that is not a member; to do without {old}: {}",
+        Request::remove(old)
     );
     Refusal::new(RefusalId::AlreadyMember, what, fix)
 }

@@ -10,10 +10,11 @@ use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::{changes, merged};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_model::{
-    ClusterSpec, EtcdVersion, NodeName, Refusal, RefusalId, bytes, counted, without_secret,
+    ClusterSpec, EtcdVersion, NodeName, Refusal, RefusalId, advice, bytes, counted, without_secret,
 };
 use etcdha_plan::{Action, Plan, Receipt, Target, UpdateKubeadmConfig};
 
+use crate::request::{Request, WorkflowRequest};
 use crate::rolling::{Member, MemberEdit, MemberHost, Rolling, RollingCluster};
 
 const COMMAND: &str = "member restart";
@@ -87,8 +88,10 @@ pub(crate) fn plan_settings(cluster: &RollingCluster, names: &[NodeName]) -> Res
             && cluster.surroundings.apiserver(&member.spec.name).is_some()
             && host.setup.service.is_none()
         {
-            rolling
-                .note("So that kubeadm upgrade keeps these flags, then run: etcdha config upload");
+            rolling.note(format!(
+                "So that kubeadm upgrade keeps these flags, then run: {}",
+                WorkflowRequest::UploadConfig
+            ));
         }
         rolling.restart(member.restart(&cluster.options, &edit)?)?;
     }
@@ -114,8 +117,10 @@ fn ensure_data_fits(member: &Member, flags: &FlagChanges) -> Result<(), Refusal>
         bytes(quota),
         bytes(size)
     );
-    let fix =
-        "set a larger etcd.quotaBackendBytes, or shrink the database first: etcdha etcd defrag";
+    let fix = advice!(
+        "set a larger etcd.quotaBackendBytes, or shrink the database first: {}",
+        Request::DEFRAGMENT
+    );
     Err(Refusal::new(RefusalId::QuotaTooSmall, what, fix))
 }
 

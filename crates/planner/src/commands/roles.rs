@@ -1,10 +1,11 @@
 //! Plans `member move-leader` and `member promote`.
 
 use crate::guards::agreement::{ensure_lists_agree, flaw_refusal};
+use crate::request::{Request, WorkflowRequest};
 use etcdha_inventory::Inventory;
 use etcdha_inventory::etcd::{ClusterView, EntryFlaw, MemberView, MembershipChange};
 use etcdha_inventory::matching::{MatchBy, is_listed_as};
-use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, advice};
 use etcdha_plan::{
     Action, JoinTarget, MoveLeader, Plan, Promote, Step, Target, VerifyMembers, WaitCaughtUp,
 };
@@ -69,7 +70,10 @@ pub fn move_leader(inventory: &Inventory, who: Option<&str>) -> Result<(Plan, St
             member
         }
         None => successor(view, leader, at_risk).ok_or_else(|| {
-            let fix = "add members (etcdha member add), or start those that are down";
+            let fix = advice!(
+                "add members ({}), or start those that are down",
+                Request::add(Vec::new())
+            );
             Refusal::new(RefusalId::NoOtherVoter, "no other member can lead", fix)
         })?,
     };
@@ -154,7 +158,10 @@ fn promotion(
         member.info.has_started(),
     ) else {
         let what = format!("learner {display_name} has not started");
-        let fix = "start its etcd; or remove it: etcdha member remove";
+        let fix = advice!(
+            "start its etcd; or remove it: {}",
+            Request::remove(&display_name)
+        );
         return Err(Refusal::new(RefusalId::NotStarted, what, fix));
     };
     if view
@@ -172,9 +179,7 @@ fn promotion(
     }
     let after = quorum_status.with(true);
     if after.voters == 2 && !request.allow_two {
-        let what = "the cluster would have two voting members: both must be up for any write";
-        let fix = "add two members at once: etcdha member add NAME NAME (or --allow-two)";
-        return Err(Refusal::new(RefusalId::TwoVoters, what, fix));
+        return Err(two_voters());
     }
     let name: NodeName = display_name.parse().or_else(|_| who.parse()).map_err(|_| {
         let what = format!("{display_name} is not a name that etcdha can use");
@@ -211,4 +216,13 @@ fn promotion(
         );
     }
     Ok(plan)
+}
+
+fn two_voters() -> Refusal {
+    let what = "the cluster would have two voting members: both must be up for any write";
+    let fix = advice!(
+        "add two members at once: {} (or --allow-two)",
+        WorkflowRequest::AddTwoMembers
+    );
+    Refusal::new(RefusalId::TwoVoters, what, fix)
 }

@@ -14,7 +14,7 @@ use crate::commands::try_guards;
 use crate::findings::{Finding, FindingId, Fix};
 use crate::guards::agreement::ensure_removal_is_survived;
 use crate::guards::known::require_cluster;
-use crate::request::{CertificateRequest, Existing, WorkflowRequest};
+use crate::request::{CertificateRequest, Existing, SetupRequest, WorkflowRequest};
 use crate::{Options, Request};
 
 pub(super) fn adapt(findings: &mut [Finding], inventory: &Inventory) {
@@ -120,7 +120,9 @@ fn avoid_crash(fix: &mut Fix, inventory: &Inventory) {
         .ok()
         .and_then(|(spec, view)| listed(spec, view, &removal.who));
     if let Some(Err(refusal)) = entry.map(|entry| ensure_removal_is_survived(inventory, entry)) {
-        *fix = Fix::action(refusal.fix).when("because etcd 3.6 would crash if it were removed");
+        *fix = refusal
+            .advice()
+            .when("because etcd 3.6 would crash if it were removed");
     }
 }
 
@@ -173,7 +175,7 @@ fn precondition(refusal: RefusalId) -> String {
         RefusalId::HostRootMissing | RefusalId::HostUnreachable => "once the hosts can be reached",
         RefusalId::CaRotating => "once the rotation of the CA is finished",
         RefusalId::CaUnusable => {
-            let command = WorkflowRequest::RequestCertificates;
+            let command = SetupRequest::RequestCertificates { all: true };
             return format!(
                 "once the CA's key is on a master, or the CA has signed what {command} requests"
             );

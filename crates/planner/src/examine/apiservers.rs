@@ -1,10 +1,10 @@
 //! Judges which etcd each apiserver uses, whether it is ready, and who holds the leases.
 
-use crate::request::WorkflowRequest;
+use crate::request::Query;
 use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::{ApiserverRow, Inventory, LeaseRow, Part};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{ClientUrl, ClusterId, ClusterSpec};
+use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, advice};
 
 use super::second_cluster::Stray;
 use crate::findings::{Danger, Finding, FindingId};
@@ -52,10 +52,7 @@ impl ApiserverStatus {
         if view.is_some_and(|view| view.foreign().next().is_some()) {
             let message = "the endpoints belong to several clusters";
             let finding = Finding::new(FindingId::TwoClusters, message);
-            found.push(finding.with_fix(format!(
-                "{} says which etcd to stop",
-                WorkflowRequest::Status
-            )));
+            found.push(finding.with_fix(advice!("{} says which etcd to stop", Query::Status)));
         }
         found.extend(problems(&apiservers, &leases));
         Self {

@@ -3,22 +3,24 @@
 
 use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::matching::is_listed_as;
-use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberSpec, Revision};
+use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, Fix, MemberSpec, Revision, advice};
 
 use super::second_cluster::Stray;
 use super::status::MemberRow;
 use crate::Request;
 use crate::findings::{Finding, FindingId};
-use crate::request::{AddRequest, Backup, WorkflowRequest};
+use crate::request::{AddRequest, Backup, SnapshotRequest, WorkflowRequest};
 
 /// Only the operator can tell whether the cluster file is wrong, or the cluster has split.
-fn merge_clusters() -> String {
-    let save = WorkflowRequest::SaveSnapshot("FILE".to_owned());
+fn merge_clusters() -> Fix {
+    let save = SnapshotRequest::Save("FILE".to_owned());
     let restore = WorkflowRequest::restore(Backup::in_file("FILE"), &["--replace-running"]);
-    format!(
+    advice!(
         "take the other clusters' hosts out of the cluster file. If they are meant to be one \
-         cluster, each has writes that the others lack: save each with {save} --endpoints URL, stop \
-         etcd where the data is not wanted, then run {restore} with the snapshot that is to stay"
+         cluster, each has writes that the others lack: save each with {} --endpoints URL, stop \
+         etcd where the data is not wanted, then run {} with the snapshot that is to stay",
+        save,
+        restore
     )
 }
 

@@ -64,7 +64,7 @@ pub(super) fn of_cluster(view: &ClusterView, status: &ClusterStatus) -> Vec<Find
         problems.push(if view.alarms.iter().all(|alarm| alarm.kind == NOSPACE) {
             finding.with_request(Request::EndNospace)
         } else {
-            finding.with_fix(refusal.fix)
+            finding.with_fix(refusal.advice())
         });
     }
     if status.versions.len() > 1 {

@@ -5,14 +5,16 @@ use etcdha_inventory::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, EtcdVersion, FaultScope, MemberSpec};
 
 use crate::findings::{Danger, Finding, FindingId, Fix};
-use crate::guards::releases::{END_DOWNGRADE, forgotten_promotions, pending_downgrade, releases};
+use crate::guards::releases::{
+    end_downgrade_advice, forgotten_promotions, pending_downgrade, releases,
+};
 use crate::{ReleaseRequest, Request};
 
 /// The problem for `status` while a downgrade is pending.
 pub(super) fn downgrade_problem(view: &ClusterView) -> Option<Finding> {
     let target = pending_downgrade(view)?;
     let message = format!("a downgrade to etcd {target} is enabled");
-    Some(Finding::new(FindingId::DowngradePending, message).with_fix(END_DOWNGRADE))
+    Some(Finding::new(FindingId::DowngradePending, message).with_fix(end_downgrade_advice()))
 }
 
 /// The note for `status` when no member runs the cluster file's release, as after `kubeadm

@@ -1,10 +1,10 @@
 //! Hosts of this cluster that run a second one, and the command that ends it. Pure.
 
-use crate::request::WorkflowRequest;
+use crate::request::{Query, WorkflowRequest};
 use etcdha_inventory::PendingRemovals;
 use etcdha_inventory::etcd::{ClusterView, OtherCluster};
 use etcdha_inventory::matching::is_listed_as;
-use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName};
+use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, advice};
 
 use crate::Request;
 use crate::findings::Fix;
@@ -80,12 +80,12 @@ pub fn advice(strays: &[Stray], has_quorum: bool) -> Option<Fix> {
         names.map(|stray| stray.node.as_str()).collect::<Vec<_>>()
     };
     if !has_quorum {
-        return Some(Fix::action(format!(
+        return Some(advice!(
             "On {} now: move etcd's manifest away and restart the kubelet, or stop etcd's unit. \
              Then start the members that are down; if their data is lost: {}",
             names(|_| true).join(", "),
             WorkflowRequest::recover(&[])
-        )));
+        ));
     }
     let node = &first.node;
     let removal = || Fix::request(Request::Remove(RemoveRequest::new(node)));
@@ -94,7 +94,7 @@ pub fn advice(strays: &[Stray], has_quorum: bool) -> Option<Fix> {
         // No member can join while another one is down.
         Cause::StartedEmpty if strays.len() > 1 => removal()
             .when(format!("To stop {node} now"))
-            .then(WorkflowRequest::Status.to_string()),
+            .then(Query::Status),
         Cause::StartedEmpty => {
             let replacement = Request::Replace {
                 old: node.clone(),

@@ -295,7 +295,7 @@ pub(crate) fn cluster_status(
     status.problems.extend(of_members);
     let loopback = spec.and_then(|spec| ensure_no_loopback_peer(spec, view).err());
     status.problems.extend(loopback.map(|refusal| {
-        Finding::new(FindingId::PeerUrlLoopback, refusal.what).with_fix(refusal.fix)
+        Finding::new(FindingId::PeerUrlLoopback, &refusal.what).with_fix(refusal.advice())
     }));
     status
 }

@@ -8,14 +8,14 @@ mod id;
 mod layers;
 pub mod v2_keys;
 
-use crate::request::WorkflowRequest;
 use std::fmt;
 
 use etcdha_model::without_private_keys;
 
-use crate::{Command, Request};
+use crate::Request;
 
 pub use causes::{Group, grouped};
+pub use etcdha_model::Fix;
 pub use id::{FindingId, UnknownFindingId};
 pub use layers::{Layer, Nature};
 
@@ -36,100 +36,6 @@ pub struct Finding {
     pub layer: Layer,
     /// True if its node is a worker, on which the control plane does not depend.
     pub is_on_worker: bool,
-}
-
-/// The advice of a finding.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Fix {
-    /// A clause that says when or where the action applies, such as "if it does not start".
-    pub condition: Option<String>,
-    /// Further clauses, which say what the guards of the command require in this cluster.
-    pub obstacles: Vec<String>,
-    /// What a person has to do first.
-    pub action: Option<String>,
-    /// The command that completes the fix.
-    pub command: Option<Command>,
-    /// A second command that has to follow the first.
-    pub next: Option<Command>,
-    /// What a person can do instead.
-    pub alternative: Option<String>,
-    /// What is left to do after the command.
-    pub afterwards: Option<String>,
-}
-
-impl Fix {
-    fn conditions(&self) -> Vec<&str> {
-        let own = self.condition.as_deref().into_iter();
-        own.chain(self.obstacles.iter().map(String::as_str))
-            .collect()
-    }
-
-    #[must_use]
-    pub(crate) fn when(mut self, condition: impl Into<String>) -> Self {
-        self.condition = Some(condition.into());
-        self
-    }
-
-    #[must_use]
-    pub(crate) fn then(mut self, action: impl Into<String>) -> Self {
-        self.afterwards = Some(action.into());
-        self
-    }
-
-    pub(crate) fn action(action: impl Into<String>) -> Self {
-        Self {
-            action: Some(action.into()),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn request(request: impl Into<Request>) -> Self {
-        Self {
-            command: Some(request.into().into()),
-            ..Self::default()
-        }
-    }
-
-    #[must_use]
-    pub(crate) fn after(mut self, action: impl Into<String>) -> Self {
-        self.action = Some(action.into());
-        self
-    }
-
-    #[must_use]
-    pub(crate) fn followed_by(mut self, request: impl Into<Request>) -> Self {
-        self.next = Some(request.into().into());
-        self
-    }
-
-    #[must_use]
-    pub(crate) fn or_else(mut self, alternative: impl Into<String>) -> Self {
-        self.alternative = Some(alternative.into());
-        self
-    }
-
-    pub fn commands(&self) -> impl Iterator<Item = &Command> {
-        self.command.iter().chain(&self.next)
-    }
-}
-
-/// A text is an action for a person.
-impl From<String> for Fix {
-    fn from(action: String) -> Self {
-        Self::action(action)
-    }
-}
-
-impl From<&str> for Fix {
-    fn from(action: &str) -> Self {
-        Self::action(action)
-    }
-}
-
-impl From<WorkflowRequest> for Fix {
-    fn from(request: WorkflowRequest) -> Self {
-        Self::request(request)
-    }
 }
 
 impl Finding {
@@ -161,24 +67,14 @@ impl Finding {
     }
 
     #[must_use]
-    pub fn with_fix(mut self, action: impl Into<String>) -> Self {
-        self.fix = Some(Fix::action(action));
+    pub fn with_fix(mut self, fix: impl Into<Fix>) -> Self {
+        self.fix = Some(fix.into());
         self
     }
 
     #[must_use]
-    pub(crate) fn with_fix_if(
-        mut self,
-        condition: impl Into<String>,
-        action: impl Into<String>,
-    ) -> Self {
-        self.fix = Some(Fix::action(action).when(condition));
-        self
-    }
-
-    #[must_use]
-    pub(crate) fn with_advice(mut self, fix: Fix) -> Self {
-        self.fix = Some(fix);
+    pub(crate) fn with_fix_if(mut self, condition: impl Into<String>, fix: impl Into<Fix>) -> Self {
+        self.fix = Some(fix.into().when(condition));
         self
     }
 
@@ -226,30 +122,6 @@ impl fmt::Display for Finding {
             Some(fix) if !fix.conditions().is_empty() => write!(f, "; {fix}"),
             Some(fix) => write!(f, "; fix: {fix}"),
         }
-    }
-}
-
-impl fmt::Display for Fix {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let conditions = self.conditions();
-        if !conditions.is_empty() {
-            write!(f, "{}: ", conditions.join(", and "))?;
-        }
-        match (&self.action, &self.command) {
-            (Some(action), Some(command)) => write!(f, "{action}, then: {command}")?,
-            (Some(action), None) => f.write_str(action)?,
-            (None, Some(command)) => command.fmt(f)?,
-            (None, None) => {}
-        }
-        if let Some(next) = &self.next {
-            write!(f, ", then: {next}")?;
-        }
-        if let Some(action) = &self.afterwards {
-            write!(f, ", then {action}")?;
-        }
-        self.alternative
-            .iter()
-            .try_for_each(|remark| write!(f, "; {remark}"))
     }
 }
 

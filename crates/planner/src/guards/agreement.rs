@@ -3,16 +3,27 @@
 use etcdha_inventory::Inventory;
 use etcdha_inventory::etcd::{ClusterView, EntryFlaw, MemberView};
 use etcdha_inventory::matching::node_of_member;
-use etcdha_model::{Refusal, RefusalId, counted};
+use etcdha_model::request::{Backup, Query, SnapshotRequest, WorkflowRequest};
+use etcdha_model::{Fix, Refusal, RefusalId, advice, counted};
 
 use super::known::require_cluster;
 use super::releases::releases;
 
-const SEE_STATUS: &str = "end that first: etcdha status names the cause and the command";
+fn see_status() -> Fix {
+    advice!(
+        "end that first: {} names the cause and the command",
+        Query::Status
+    )
+}
 
 /// A restore writes a new member list.
-const RESTORE: &str = "stop the clients, then: etcdha snapshot save etcd.db, then: etcdha \
-    restore etcd.db --replace-running";
+fn restore_advice() -> Fix {
+    advice!(
+        "stop the clients, then: {}, then: {}",
+        SnapshotRequest::Save("etcd.db".into()),
+        WorkflowRequest::restore(Backup::in_file("etcd.db"), &["--replace-running"])
+    )
+}
 
 /// Describes how a member's idea of the cluster differs from the view.
 pub(crate) fn describe_dissent(view: &ClusterView, member: &MemberView) -> String {
@@ -78,7 +89,7 @@ pub(crate) fn ensure_lists_agree(
         Some(member) => Err(Refusal::new(
             RefusalId::MembersDisagree,
             describe_dissent(view, member),
-            SEE_STATUS,
+            see_status(),
         )),
         None => Ok(()),
     }
@@ -89,7 +100,7 @@ pub(crate) fn flaw_refusal(member: &MemberView) -> Option<Refusal> {
     Some(Refusal::new(
         RefusalId::MembersDisagree,
         describe_flaw(member)?,
-        SEE_STATUS,
+        see_status(),
     ))
 }
 
@@ -124,7 +135,7 @@ pub(crate) fn ensure_removal_is_survived(
         format!(
             "the entry {id} may exist only in the databases, and etcd 3.6 crashes on all members when such an entry is removed"
         ),
-        RESTORE,
+        restore_advice(),
     ))
 }
 
@@ -156,7 +167,7 @@ pub(crate) fn ensure_all_lists_can_spare(
                 after.healthy,
                 after.voters
             );
-            return Err(Refusal::new(RefusalId::MembersDisagree, what, SEE_STATUS));
+            return Err(Refusal::new(RefusalId::MembersDisagree, what, see_status()));
         }
     }
     Ok(())

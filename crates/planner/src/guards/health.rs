@@ -4,7 +4,8 @@ use super::agreement::{ensure_lists_agree, flaw_refusal};
 use etcdha_inventory::etcd::{Alarm, ClusterView, MemberView, NOSPACE, QuorumStatus, Rejection};
 use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::{Fact, KubernetesView};
-use etcdha_model::{ClusterSpec, NO_ADDITION_WITH_ONE_DOWN, Refusal, RefusalId};
+use etcdha_model::request::{Query, Request, WorkflowRequest};
+use etcdha_model::{ClusterSpec, Fix, NO_ADDITION_WITH_ONE_DOWN, Refusal, RefusalId, advice};
 
 use super::releases::{fault_of, require_supported};
 
@@ -82,7 +83,7 @@ fn quorum_not_seen(view: &ClusterView) -> Refusal {
                 Refusal::new(
                     RefusalId::QuorumUnknown,
                     what,
-                    "etcdha status shows why the others don't",
+                    advice!("{} shows why the others don't", Query::Status),
                 )
             }),
     }
@@ -95,7 +96,10 @@ pub fn no_quorum(quorum_status: QuorumStatus) -> Refusal {
         quorum_status.voters,
         quorum_status.quorum().needed()
     );
-    let fix = "start the missing members; if their data is lost: etcdha recover";
+    let fix = advice!(
+        "start the missing members; if their data is lost: {}",
+        WorkflowRequest::recover(&[])
+    );
     Refusal::new(RefusalId::NoQuorum, what, fix)
 }
 
@@ -121,19 +125,21 @@ pub fn ensure_no_alarm(view: &ClusterView) -> Result<(), Refusal> {
 }
 
 /// What ends an alarm.
-pub fn alarm_fix(view: &ClusterView, alarm: &Alarm) -> String {
+pub fn alarm_fix(view: &ClusterView, alarm: &Alarm) -> Fix {
     match view
         .member(alarm.member)
         .map(|member| member.info.display_name())
     {
-        _ if alarm.kind == NOSPACE => "etcdha etcd defrag --nospace".to_owned(),
-        Some(name) => format!(
-            "its data is damaged: stop the etcd on {name}, run `etcdha etcd disarm`, then \
-             etcdha member replace {name}"
+        _ if alarm.kind == NOSPACE => Request::EndNospace.into(),
+        Some(name) => advice!(
+            "its data is damaged: stop the etcd on {name}, run `{}`, then {}",
+            Request::Disarm,
+            WorkflowRequest::ReplaceMember(name.clone())
         ),
-        None => "if that member was replaced already: `etcdha etcd disarm`; else etcd's log names \
-             the damaged one"
-            .to_owned(),
+        None => advice!(
+            "if that member was replaced already: `{}`; else etcd's log names the damaged one",
+            Request::Disarm
+        ),
     }
 }
 
@@ -164,7 +170,10 @@ pub fn ensure_no_loopback_peer(spec: &ClusterSpec, view: &ClusterView) -> Result
         Err(Refusal::new(
             RefusalId::PeerUrlLoopback,
             what,
-            format!("etcdha member update {name}"),
+            WorkflowRequest::UpdateMember {
+                name: name.clone(),
+                knows_address: true,
+            },
         ))
     })
 }
@@ -188,21 +197,25 @@ pub fn ensure_can_add_member(
         // A manually added learner that never started is unhealthy too, but this says more.
         if member.info.is_learner {
             let what = format!("{name} is a learner already, and etcd allows one at a time");
-            let fix = "finish or remove it first: etcdha member promote, or etcdha member remove";
+            let fix = advice!(
+                "finish or remove it first: {}, or {}",
+                Request::promote(&name),
+                Request::remove(&name)
+            );
             return Err(Refusal::new(RefusalId::LearnerLimit, what, fix));
         }
         if let Some(refusal) = rejection_of(member) {
             return Err(Refusal::new(
                 RefusalId::MemberUnhealthy,
-                refusal.what,
-                refusal.fix,
+                &refusal.what,
+                refusal.advice(),
             ));
         }
         if let Some(why) = member.problem() {
             let rule = fault_of(view, NO_ADDITION_WITH_ONE_DOWN)
                 .unwrap_or_else(|| "a member joins only while all others work".to_owned());
             let what = format!("{name} is not healthy: {why}\n{rule}");
-            let fix = format!("repair it first, or remove it: etcdha member remove {name}");
+            let fix = advice!("repair it first, or remove it: {}", Request::remove(&name));
             return Err(Refusal::new(RefusalId::MemberUnhealthy, what, fix));
         }
     }

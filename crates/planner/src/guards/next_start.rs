@@ -3,7 +3,7 @@
 use etcdha_inventory::{EtcdSetup, MemberConfig};
 use etcdha_manifest::bootstrap::{FORCE_FLAG, FORCE_VARIABLE, has_force_flag};
 use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_model::{NodeName, Refusal, RefusalId};
+use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 
 use crate::Request;
 use crate::findings::{Finding, FindingId};
@@ -79,7 +79,10 @@ pub fn bootstrap_warning(config: &MemberConfig, voters: usize) -> Finding {
     match &config.join_edit {
         Ok(_) if config.pod.is_some() && voters < 3 => finding.with_fix_if(
             condition,
-            "add a third member with etcdha member add, which then restarts it",
+            advice!(
+                "add a third member with {}, which then restarts it",
+                Request::add(Vec::new())
+            ),
         ),
         Ok(_) if config.pod.is_some() => finding
             .with_condition("to prevent that with a restart of its etcd")

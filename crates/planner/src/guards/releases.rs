@@ -2,8 +2,10 @@
 
 use etcdha_inventory::Releases;
 use etcdha_inventory::etcd::{ClusterView, MemberView};
+use etcdha_model::request::{Query, ReleaseRequest, WorkflowRequest};
 use etcdha_model::{
-    EtcdVersion, FORGOTTEN_PROMOTIONS, NodeName, PROMOTION_REPAIR_RELEASE, Refusal, RefusalId,
+    EtcdVersion, FORGOTTEN_PROMOTIONS, Fix, NodeName, PROMOTION_REPAIR_RELEASE, Refusal, RefusalId,
+    advice,
 };
 
 /// The releases of the members that respond, lowest first.
@@ -43,28 +45,22 @@ pub(crate) fn ensure_same_release_starts(
     name: &NodeName,
     releases: &Releases,
 ) -> Result<(), Refusal> {
-    let refuse = |what, fix: String| Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
+    let refuse = |what, fix: Fix| Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
     if let Some(why) = releases.too_old() {
-        let fix = "give it a release that its data accepts: etcdha status names the command";
-        return refuse(
-            format!("{name} would not start again: {why}"),
-            fix.to_owned(),
+        let fix = advice!(
+            "give it a release that its data accepts: {} names the command",
+            Query::Status
         );
+        return refuse(format!("{name} would not start again: {why}"), fix);
     }
     match releases.installed.as_ref().zip(releases.running.as_ref()) {
-        Some((installed, running)) if installed.minor() != running.minor() => {
-            let command = if installed > running {
-                "upgrade"
-            } else {
-                "downgrade"
-            };
-            refuse(
-                format!("{name} runs etcd {running}, but a restart would start {installed}"),
-                format!(
-                    "install {running} on {name} again, or: etcdha etcd {command} --to {installed}"
-                ),
-            )
-        }
+        Some((installed, running)) if installed.minor() != running.minor() => refuse(
+            format!("{name} runs etcd {running}, but a restart would start {installed}"),
+            advice!(
+                "install {running} on {name} again, or: {}",
+                ReleaseRequest::new(installed, installed < running)
+            ),
+        ),
         _ => Ok(()),
     }
 }
@@ -76,8 +72,12 @@ pub fn pending_downgrade(view: &ClusterView) -> Option<&str> {
 }
 
 /// The two ways out of a pending downgrade.
-pub const END_DOWNGRADE: &str =
-    "finish it with `etcdha etcd downgrade --to VERSION`, or run `etcdctl downgrade cancel`";
+pub fn end_downgrade_advice() -> Fix {
+    advice!(
+        "finish it with `{}`, or run `etcdctl downgrade cancel`",
+        WorkflowRequest::ChooseRelease { is_downgrade: true }
+    )
+}
 
 /// Describes the known fault `id`, if a member runs a release that has it.
 pub fn fault_of(view: &ClusterView, id: &str) -> Option<String> {

@@ -1,7 +1,8 @@
 //! Refuses what would disturb a rotation of etcd's CA.
 
 use etcdha_inventory::Inventory;
-use etcdha_model::{Refusal, RefusalId};
+use etcdha_model::request::CertificateRequest;
+use etcdha_model::{Refusal, RefusalId, advice};
 
 use super::known::require;
 
@@ -13,6 +14,6 @@ pub(crate) fn ensure_no_rotation(inventory: &Inventory) -> Result<(), Refusal> {
     Err(Refusal::new(
         RefusalId::CaRotating,
         format!("etcd's CA is being rotated, as {file} shows"),
-        "finish that first: etcdha certs rotate-ca",
+        advice!("finish that first: {}", CertificateRequest::ROTATE_CA),
     ))
 }

@@ -1,13 +1,13 @@
 //! Checks the data that members are going to start on.
 
-use crate::request::WorkflowRequest;
+use crate::request::Query;
 use std::path::Path;
 
 use etcdha_formats::snapshot::StoredCluster;
 use etcdha_inventory::remains::{FoundData, MemberRemains};
 use etcdha_manifest::etcd_declared::quota_in_effect;
-use etcdha_model::bytes;
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, RefusalId};
+use etcdha_model::{advice, bytes};
 
 /// The infix in the names of directories beside a data directory.
 pub const SIBLING_INFIX: &str = ".etcdha-";
@@ -28,9 +28,9 @@ pub fn ensure_one_cluster<'a>(
         return Ok(());
     };
     let what = format!("the data on {first} and on {other} belongs to different clusters");
-    let fix = format!(
+    let fix = advice!(
         "{remedy}; {} shows which cluster the others belong to",
-        WorkflowRequest::Status
+        Query::Status
     );
     Err(Refusal::new(RefusalId::TwoClusters, what, fix))
 }

@@ -1,6 +1,6 @@
 //! Decides which hosts have lost files but not their data, so that those files can be put back.
 
-use crate::request::{Backup, WorkflowRequest};
+use crate::request::{Backup, Query, WorkflowRequest};
 use etcdha_inventory::host_files::MEMBER_FILES;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,8 @@ use etcdha_inventory::remains::{MemberRemains, Remains, StartFiles};
 use etcdha_inventory::{EtcdSetup, HostFacts, Inventory, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{
-    ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, RefusalId, Topology, some_of,
+    ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, RefusalId, Topology, advice,
+    some_of,
 };
 use etcdha_plan::{KUBELET_CONF, Plan};
 
@@ -307,7 +308,7 @@ impl Losses {
     pub fn ensure_repairable(&self, is_restoring_data: bool) -> Result<(), Refusal> {
         if is_restoring_data || self.has_manifests_aside() {
             let what = "a restore of the data is unfinished";
-            let fix = format!(
+            let fix = advice!(
                 "finish it: {}; or take it back: {}",
                 WorkflowRequest::Resume,
                 WorkflowRequest::Undo
@@ -316,10 +317,10 @@ impl Losses {
         }
         if self.masters.is_empty() && !self.members.iter().any(|it| it.has_data) {
             let what = "etcdha can reach and control no master or member that has its data";
-            let fix = format!(
+            let fix = advice!(
                 "if all masters are lost: {}; otherwise {} says what is wrong",
                 WorkflowRequest::restore(Backup::with_files(), &[]),
-                WorkflowRequest::Doctor
+                Query::Doctor
             );
             return Err(Refusal::new(RefusalId::HostUnexpected, what, fix));
         }

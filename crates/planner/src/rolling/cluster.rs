@@ -6,7 +6,7 @@ use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::matching::node_of_member;
 use etcdha_inventory::{EtcdSetup, HostFacts, Inventory};
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, advice};
 use etcdha_plan::{Action, FileExpectation, WaitRestarted};
 
 use super::{
@@ -17,6 +17,7 @@ use crate::guards::agreement::flaw_refusal;
 use crate::guards::known::{
     ensure_reached, require, require_cluster, require_host, require_present,
 };
+use crate::request::Query;
 
 /// A cluster whose members are to take turns.
 #[derive(Clone, Debug)]
@@ -177,7 +178,7 @@ impl RollingCluster {
             return Err(Refusal::new(
                 RefusalId::UnknownMember,
                 format!("{name} is not a member of the cluster"),
-                "etcdha member list shows the members",
+                advice!("{} shows the members", Query::ListMembers),
             ));
         }
         members.retain(|member| names.is_empty() || names.contains(&member.spec.name));
@@ -269,10 +270,10 @@ impl Member {
         let mut refusal = self.unhealthy(options);
         refusal.what += &format!("\n{lack}");
         if inventory.rotation.known().is_some() {
-            refusal.fix = format!(
+            refusal = refusal.with_fix(advice!(
                 "it can't be replaced until the CA's rotation has finished: {}",
                 options.continue_without(name)
-            );
+            ));
         }
         Err(refusal)
     }

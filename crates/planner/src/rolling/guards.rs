@@ -6,13 +6,13 @@ use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR, Releases};
 use etcdha_manifest::bootstrap::FORCE_FLAG;
-use etcdha_model::{NodeName, Refusal, RefusalId};
+use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 use etcdha_plan::Plan;
 
 use super::{ApiPause, Restart, Rolling};
 use crate::guards::health::at_risk_refusal;
 use crate::guards::next_start::ensure_restart_keeps_members;
-use crate::request::abandon_first;
+use crate::request::{Query, Request, abandon_first};
 
 /// With fewer voters than this, the others are no majority while one has its turn.
 pub(crate) const VOTERS_FOR_A_TURN: usize = 3;
@@ -108,7 +108,10 @@ impl Rolling<'_> {
             describe_dissent(view, dissenter)
         );
         if !self.policy.allow_quorum_risk {
-            let fix = "end the disagreement first: etcdha status names the cause and the command";
+            let fix = advice!(
+                "end the disagreement first: {} names the cause and the command",
+                Query::Status
+            );
             return Err(Refusal::new(RefusalId::QuorumAtRisk, what, fix));
         }
         self.note(format!("Accepted risk: {what}."));
@@ -119,10 +122,15 @@ impl Rolling<'_> {
         let Some(learner) = self.situation.view.learners().next() else {
             return Ok(());
         };
+        let name = learner.info.display_name();
         Err(Refusal::new(
             RefusalId::LearnerLimit,
-            format!("{} is a learner", learner.info.display_name()),
-            "finish or remove it first: etcdha member promote, or etcdha member remove",
+            format!("{name} is a learner"),
+            advice!(
+                "finish or remove it first: {}, or {}",
+                Request::promote(&name),
+                Request::remove(&name)
+            ),
         ))
     }
 
@@ -207,9 +215,10 @@ pub(crate) fn ensure_one_manifest(name: &NodeName, setup: &EtcdSetup) -> Result<
         "{name} has more than one manifest for its etcd: {} and {copy}",
         setup.path.display()
     );
-    let fix = format!(
+    let fix = advice!(
         "on {name}, move {copy} out of {MANIFEST_DIR}. The kubelet then restarts that etcd, so \
-         wait until etcdha status is healthy"
+         wait until {} is healthy",
+        Query::Status
     );
     Err(Refusal::new(RefusalId::EtcdManifestAmbiguous, what, fix))
 }
@@ -217,9 +226,9 @@ pub(crate) fn ensure_one_manifest(name: &NodeName, setup: &EtcdSetup) -> Result<
 /// Returns the refusal for a member that is down for a reason that is not known yet.
 pub fn member_unhealthy(name: &str, member: &MemberView, is_continued: bool) -> Refusal {
     let problem = member.problem().unwrap_or_default();
-    let fix = format!(
-        "repair it first: {}etcdha status looks for the cause",
-        abandon_first(is_continued)
+    let fix = advice!(
+        "repair it first: {} looks for the cause",
+        abandon_first(is_continued, Query::Status.into())
     );
     let what = format!("{name} is not healthy: {problem}");
     Refusal::new(RefusalId::MemberUnhealthy, what, fix)

@@ -8,7 +8,7 @@
 mod cluster;
 mod edit;
 mod guards;
-mod restart;
+pub(crate) mod restart;
 mod surroundings;
 mod turns;
 

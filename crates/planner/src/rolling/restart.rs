@@ -3,12 +3,15 @@
 use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::{EtcdSetup, RestartedBy};
 use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_model::ApiserverUrl;
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberId, MemberSpec, NodeName, Refusal, RefusalId};
 use etcdha_plan::{Action, RestartMember, StartService, WaitRestarted, WriteFile};
+use etcdha_plan::{ApiClient, KUBELET_CONF, Kubelet, SetServer, WaitApi};
 
 use super::guards::{VOTERS_FOR_A_TURN, ensure_one_manifest};
 use super::turns::Turn;
 use super::{MemberEdit, MemberHost, Rolling};
+use crate::credentials::admin_conf;
 use crate::guards::next_start::ensure_restart_keeps_members;
 use crate::request::KubeletRedirect;
 
@@ -64,6 +67,47 @@ impl<'a> Restart<'a> {
     }
 }
 
+/// Longest wait for the apiserver that a kubelet is about to use, in seconds.
+const APISERVER_TIMEOUT: u64 = 120;
+
+/// Returns the actions before a member's restart, and those after it.
+pub(crate) fn redirection_actions(redirect: &KubeletRedirect) -> [[Action; 2]; 2] {
+    let KubeletRedirect {
+        usual, own, other, ..
+    } = redirect;
+    [
+        switch_kubelet(redirect, other, usual, other),
+        switch_kubelet(redirect, own, other, usual),
+    ]
+}
+
+/// Returns the actions that give a kubelet another server, once the apiserver at `ready` serves.
+fn switch_kubelet(
+    redirect: &KubeletRedirect,
+    ready: &ApiserverUrl,
+    from: &ApiserverUrl,
+    to: &ApiserverUrl,
+) -> [Action; 2] {
+    let api = ApiClient {
+        url: ready.clone(),
+        credentials: admin_conf(&redirect.admin),
+    };
+    let wait = WaitApi {
+        api: api.clone(),
+        deadline_seconds: APISERVER_TIMEOUT,
+    };
+    let step = SetServer {
+        path: KUBELET_CONF.into(),
+        from: from.clone(),
+        to: to.clone(),
+        kubelet: Some(Kubelet {
+            node: redirect.node_name.clone(),
+            api,
+        }),
+    };
+    [Action::WaitApi(wait), Action::SetServer(Box::new(step))]
+}
+
 impl Rolling<'_> {
     /// Adds the turn in which a member restarts, together with an apiserver that depends on it.
     pub fn restart(&mut self, restart: Restart<'_>) -> Result<(), Refusal> {
@@ -85,8 +129,9 @@ impl Rolling<'_> {
         let mut stopped_apiserver = None;
         if let Some(apiserver) = surroundings.dependent_apiserver(restart.name) {
             if let Some(redirect) = restart.kubelet_redirect {
-                turn.preparations.extend(redirect.before.clone());
-                turn.proofs.extend(redirect.after.clone());
+                let [away, back] = redirection_actions(redirect);
+                turn.preparations.extend(away);
+                turn.proofs.extend(back);
             } else {
                 // Only a kubelet needs the apiserver out of the way; systemd restarts etcd anyway.
                 let is_pod = restart.restarted_by == RestartedBy::Kubelet;

@@ -2,7 +2,8 @@
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, ClusterDns, nodes_that_take};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
-use etcdha_model::RefusalId;
+use etcdha_model::request::Query;
+use etcdha_model::{RefusalId, advice};
 use etcdha_plan::Plan;
 use etcdha_planner::commands::apply::dns::{self, DnsFacts};
 use jiff::{SignedDuration, Timestamp};
@@ -25,7 +26,7 @@ pub(super) async fn plan(
         Refusal::new(
             RefusalId::NoApiserver,
             what,
-            "etcdha status shows what is wrong",
+            advice!("{} shows what is wrong", Query::Status),
         )
     };
     let access = super::observe::access(request, facts)?;

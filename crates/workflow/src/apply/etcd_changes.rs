@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Part;
-use etcdha_model::{Refusal, RefusalId};
+use etcdha_model::request::ReleaseRequest;
+use etcdha_model::{Refusal, RefusalId, advice};
 use etcdha_plan::Plan;
 use etcdha_planner::commands::apply::etcd_changes::{
     EtcdChange, SETTINGS_TITLE, announcement, differing, settings_difference, upgrade_announcement,
@@ -85,9 +86,9 @@ async fn upgrade(
     if is_repair(&plan) {
         // The turns of the other members could only be planned after this phase.
         let what = "members are down because of their etcd release";
-        let fix = format!(
-            "first bring them back: etcdha etcd upgrade --to {}",
-            etcd.version
+        let fix = advice!(
+            "first bring them back: {}",
+            ReleaseRequest::upgrade(&etcd.version)
         );
         return Err(Refusal::new(RefusalId::VersionMismatch, what, fix).into());
     }

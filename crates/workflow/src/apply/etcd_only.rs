@@ -2,6 +2,7 @@
 //!
 //! It has the phases that an external etcd has in any cluster, and none of those for nodes.
 
+use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_planner::commands::apply::defaults::Defaults;
 use std::sync::Arc;
 
@@ -25,8 +26,12 @@ use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
 
 /// Without TLS, or with a CA on the operator's machine, nothing shows that the hosts were reinstalled.
-const STARTS_EMPTY: &str =
-    "The cluster starts empty. To start from a backup, run etcdha restore instead.";
+fn starts_empty_note() -> String {
+    format!(
+        "The cluster starts empty. To start from a backup, run {} instead.",
+        WorkflowRequest::restore(Backup::by_default(), &[])
+    )
+}
 
 /// Plans the creation of the cluster, or else its changes.
 pub(super) async fn plan(
@@ -47,7 +52,7 @@ pub(super) async fn plan(
             "create cluster {} ({size}, etcd {})",
             spec.name, spec.etcd.version
         );
-        plan.differences.push(STARTS_EMPTY.to_owned());
+        plan.differences.push(starts_empty_note());
         let course = Course::CreateEtcd(Box::new(PlannedCreation { creation, phases }));
         return Ok(Planned { plan, spec, course });
     }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::stat;
+use etcdha_model::request::SetupRequest;
 use etcdha_model::{ClusterSpec, MemberSpec, SshDestination, shell_word};
 use etcdha_pki::CertificateKind;
 use etcdha_planner::member_files::{ca_in, pair_in};
@@ -22,7 +23,7 @@ pub fn first_request(spec: &Cluster) -> Vec<String> {
     let issue = spec
         .etcd
         .client_tls
-        .then(|| "etcdha certs gen --client admin".to_owned());
+        .then(|| SetupRequest::IssueForAdmin.to_string());
     let request = etcdctl_command(spec, Path::new("etcdctl"), &files);
     issue.into_iter().chain([request]).collect()
 }

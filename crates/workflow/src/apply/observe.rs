@@ -19,7 +19,8 @@ use etcdha_inventory::nodes::{
 };
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
 use etcdha_manifest::proxy_variables::bypass;
-use etcdha_model::{MemberSpec, RefusalId, Role, Topology};
+use etcdha_model::request::{Query, WorkflowRequest};
+use etcdha_model::{MemberSpec, RefusalId, Role, Topology, advice};
 use etcdha_plan::{
     Action, ApiClient, ApplyAddon, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
     SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig, is_left_empty,
@@ -178,14 +179,17 @@ pub(super) async fn find_source(
 pub(super) fn no_apiserver(reasons: &[String]) -> Refusal {
     if reasons.is_empty() {
         let what = format!("no master of the cluster file has {ADMIN_CONF}");
-        let fix = "correct the cluster file; etcdha apply creates a cluster on bare hosts";
+        let fix = advice!(
+            "correct the cluster file; {} creates a cluster on bare hosts",
+            WorkflowRequest::Apply
+        );
         return Refusal::new(RefusalId::NoApiserver, what, fix);
     }
     let what = format!("no apiserver can be used\n{}", reasons.join("\n"));
     Refusal::new(
         RefusalId::NoApiserver,
         what,
-        "etcdha status shows what is wrong",
+        advice!("{} shows what is wrong", Query::Status),
     )
 }
 

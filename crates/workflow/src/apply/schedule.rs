@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use etcdha_inventory::nodes::{AbsentHost, ClusterNodes};
+use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{BackupSpec, MemberSpec, NodeName, RefusalId};
 use etcdha_plan::Plan;
 
@@ -88,9 +89,10 @@ pub(super) fn plan(request: &ApplyRequest, hosts: &ScheduleHosts) -> Result<Plan
         Err(ObserveError::Refused(refusal)) if request.is_restoring => {
             return Ok(Plan {
                 notes: vec![format!(
-                    "No backups are scheduled, because {}. To schedule them, {}. Then run: etcdha \
-                     snapshot schedule install",
-                    refusal.what, refusal.fix
+                    "No backups are scheduled, because {}. To schedule them, {}. Then run: {}",
+                    refusal.what,
+                    refusal.fix,
+                    SnapshotRequest::InstallSchedule { is_declared: true }
                 )],
                 ..Plan::default()
             });

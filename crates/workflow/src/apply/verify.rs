@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, MemberView};
 use etcdha_inventory::{Inventory, Part};
-use etcdha_model::{Topology, counted};
+use etcdha_model::request::Query;
+use etcdha_model::{Topology, advice, counted};
 use etcdha_plan::Plan;
 use etcdha_planner::commands::add;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
@@ -104,7 +105,7 @@ fn outages(etcd: &ClusterStatus, inventory: &Inventory) -> Vec<Finding> {
     });
     members
         .chain(apiservers)
-        .map(|outage| outage.with_fix("etcdha status says what to do"))
+        .map(|outage| outage.with_fix(advice!("{} says what to do", Query::Status)))
         .collect()
 }
 

@@ -5,7 +5,8 @@ use std::path::Path;
 use etcdha_host::node::Node;
 use etcdha_host::pairs::SecretBytes;
 use etcdha_inventory::PairState;
-use etcdha_model::{NodeName, RefusalId};
+use etcdha_model::request::SetupRequest;
+use etcdha_model::{NodeName, RefusalId, advice};
 use etcdha_pki::{inspect, kinds_of};
 use etcdha_plan::{
     Action, FileExpectation, PlaceCertificates, Plan, ReadyPair, Step, Transient, WriteFile,
@@ -194,9 +195,10 @@ fn ensure_names_stay(
         "{node} uses {}, which the bundle's certificate lacks",
         lost.join(", ")
     );
-    let fix = format!(
-        "correct the address or extraNames of {node} in the cluster file, then: \
-         etcdha certs renew {node} --on operator; etcdha bundle create {node}"
+    let fix = advice!(
+        "correct the address or extraNames of {node} in the cluster file, then: {}; {}",
+        SetupRequest::RenewForBundle(node.clone()),
+        SetupRequest::CreateBundle(Some(node.clone()))
     );
     Err(Refusal::new(RefusalId::NameDropped, what, fix))
 }

@@ -7,7 +7,10 @@ use etcdha_formats::bundle::{Bundle, BundleFile};
 use etcdha_formats::snapshot::packing::{PackOptions, pack};
 use etcdha_host::files;
 use etcdha_manifest::ClusterState;
-use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, SshSpec, hex, shell_word};
+use etcdha_model::request::{
+    AddRequest, FrontEndRequest, Query, RepointRequest, Request, SetupRequest,
+};
+use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, SshSpec, advice, hex};
 use etcdha_pki::kinds_of;
 use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE, ca_in, etcd_manifest, pair_in};
 
@@ -61,13 +64,16 @@ pub fn make(request: &CreateRequest<'_>, member: &MemberSpec) -> Result<Bundle, 
         Refusal::new(
             RefusalId::ManifestImpossible,
             why,
-            "correct the cluster file: etcdha lint",
+            advice!("correct the cluster file: {}", Query::Lint),
         )
     })?;
     if spec.control_planes().any(|it| it.name == member.name) {
         bundle.next.push(format!(
-            "etcdha etcd repoint {}  # once all members vote",
-            member.name
+            "{}  # once all members vote",
+            RepointRequest {
+                names: vec![member.name.clone()],
+                ..RepointRequest::default()
+            }
         ));
     }
     // A CA's certificate and its key are sometimes kept in one file.
@@ -127,7 +133,10 @@ fn certificates(
             Refusal::new(
                 RefusalId::CertificatesMissing,
                 what,
-                format!("etcdha certs gen {name}"),
+                SetupRequest::Issue {
+                    name: Some(name.clone()),
+                    force: false,
+                },
             )
         })?;
         bundle.files.push(BundleFile::new(
@@ -166,17 +175,15 @@ fn frontend(
     bundle
         .files
         .extend(files.map(|file| BundleFile::new(file.path, file.mode, file.contents)));
-    let image = options
-        .image
-        .map(|image| format!(" --image {}", shell_word(image)));
-    let (name, kind, image) = (
-        &member.name,
-        options.kind.flag_value(),
-        image.unwrap_or_default(),
+
+    bundle.next.push(
+        FrontEndRequest::Install {
+            names: vec![member.name.clone()],
+            kind: Some(options.kind.flag_value().to_owned()),
+            image: options.image.map(str::to_owned),
+        }
+        .to_string(),
     );
-    bundle
-        .next
-        .push(format!("etcdha frontend install {name} --as {kind}{image}"));
     Ok(())
 }
 
@@ -187,10 +194,13 @@ fn etcd(spec: &ClusterSpec, member: &MemberSpec, bundle: &mut Bundle) -> Result<
     let Some(index @ 1..) = listed.iter().position(|name| *name == member.name) else {
         return Ok(());
     };
-    let two = if index == 1 { " --allow-two" } else { "" };
+    let allow_two = index == 1;
     bundle.next.push(format!(
-        "etcdha member add {}{two}  # once {} votes",
-        member.name,
+        "{}  # once {} votes",
+        Request::Add(AddRequest {
+            allow_two,
+            ..AddRequest::new(vec![member.name.clone()])
+        }),
         listed[index - 1]
     ));
     listed.truncate(index + 1);

@@ -15,7 +15,8 @@ use etcdha_formats::bundle::Bundle;
 use etcdha_formats::snapshot::packing::IdentityError;
 use etcdha_host::files::FileError;
 use etcdha_inventory::PairState;
-use etcdha_model::{ClusterSpec, MemberSpec, RefusalId};
+use etcdha_model::request::SetupRequest;
+use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, advice};
 use etcdha_pki::check::TreeFile;
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::kinds_of;
@@ -87,7 +88,14 @@ fn ensure_valid(bundle: &Bundle, spec: &ClusterSpec, member: &MemberSpec) -> Res
         };
         let name = &member.name;
         let what = format!("the {kind} certificate of {name}: {why}");
-        let fix = format!("etcdha certs gen {name} --force, then etcdha bundle create {name}");
+        let fix = advice!(
+            "{}, then {}",
+            SetupRequest::Issue {
+                name: Some(name.clone()),
+                force: true
+            },
+            SetupRequest::CreateBundle(Some(name.clone()))
+        );
         return Err(Refusal::new(RefusalId::CertificateInvalid, what, fix));
     }
     Ok(())

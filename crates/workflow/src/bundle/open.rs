@@ -8,7 +8,8 @@ use etcdha_formats::bundle::{Bundle, MAX_BYTES};
 use etcdha_formats::packages::looks_like_packages;
 use etcdha_formats::snapshot::packing::{Identities, Layer, decrypt, recognise};
 use etcdha_host::files::{self, FileError};
-use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, Sha256, hex};
+use etcdha_model::request::{SetupRequest, WorkflowRequest};
+use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, Sha256, advice, hex};
 use etcdha_pki::kinds_of;
 use etcdha_planner::member_files::{ca_in, pair_in};
 use zeroize::Zeroizing;
@@ -39,7 +40,10 @@ pub fn open(
     expected: Option<&str>,
 ) -> Result<OpenedBundle, BundlingError> {
     let damaged = |why: &dyn Display| {
-        let fix = "copy it again, or create it again: etcdha bundle create";
+        let fix = advice!(
+            "copy it again, or create it again: {}",
+            SetupRequest::CreateBundle(None)
+        );
         Refusal::new(
             RefusalId::BundleDamaged,
             format!("{}: {why}", path.display()),
@@ -127,7 +131,11 @@ fn read_start(path: &Path) -> Result<Zeroizing<Vec<u8>>, BundlingError> {
             "{}: it is an archive of packages, not a node's bundle",
             path.display()
         );
-        let fix = "pass it to etcdha apply with --packages, or make a bundle: etcdha bundle create";
+        let fix = advice!(
+            "pass it to {} with --packages, or make a bundle: {}",
+            WorkflowRequest::Apply,
+            SetupRequest::CreateBundle(None)
+        );
         return Err(Refusal::new(RefusalId::BundleDamaged, what, fix).into());
     }
     Ok(bytes)

@@ -9,6 +9,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{link_resolver, resolve_user_path};
 use etcdha_host::walk::{WalkedFile, read_one, walk};
 use etcdha_host::{HostPath, parallel_map, stat};
+use etcdha_model::request::CertificateRequest;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PkiLayout, Role, Topology};
 use etcdha_pki::check::{
     self, CheckRequest, ExpectedPair, Finding, NodeTree, PairUse, Rule, Severity, TreeFile,
@@ -213,7 +214,11 @@ pub fn check_cluster(
     // An unfinished rotation leaves the new CA beside the old key, and renewals are refused.
     for found in report.findings.iter_mut().filter(|_| rotation.is_some()) {
         if found.severity == Severity::Error && found.rule != Rule::Expired {
-            "first finish the rotation: etcdha certs rotate-ca".clone_into(&mut found.fix);
+            format!(
+                "first finish the rotation: {}",
+                CertificateRequest::ROTATE_CA
+            )
+            .clone_into(&mut found.fix);
         }
     }
     Ok(report)

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use etcdha_host::tls_probe;
 use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles};
+use etcdha_model::request::CertificateRequest;
 use etcdha_model::{NodeName, shell_word};
 use etcdha_pki::check::{CheckRequest, Finding, Location, Rule, Severity, check_lifetime};
 use etcdha_pki::key_beside;
@@ -101,8 +102,11 @@ fn correct_advice(findings: &mut [Finding], inventory: &CertificateFiles) {
             Rule::Expired | Rule::ExpiresSoon
                 if first_to_end.is_some_and(|ca| inventory.has_renewed(ca)) =>
             {
-                "other files have the renewed CA; to spread it: etcdha certs renew-ca"
-                    .clone_into(&mut finding.fix);
+                format!(
+                    "other files have the renewed CA; to spread it: {}",
+                    CertificateRequest::RENEW_CA
+                )
+                .clone_into(&mut finding.fix);
             }
             _ => {}
         }

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, stat};
-use etcdha_model::{CaFiles, PkiSpec, RefusalId, counted, node_path};
+use etcdha_model::request::{SetupRequest, WorkflowRequest};
+use etcdha_model::{CaFiles, PkiSpec, RefusalId, advice, counted, node_path};
 use etcdha_pki::inspect::{self, CertificateFacts, RequestFacts, ValidityStatus};
 use etcdha_pki::{
     CertificateAuthority, CertificateKind, CsrError, IssueError, PairPaths, Profile, San,
@@ -196,9 +197,12 @@ fn read(path: &Path) -> Result<SigningRequest, SignError> {
 }
 
 pub(crate) fn ca_unusable(why: String) -> Refusal {
-    let fix = "name certificate and key of the CA: --pki-ca-cert FILE --pki-ca-key FILE, or pki.ca \
-               in the cluster file; a passphrase goes into ETCDHA_CA_PASSPHRASE. A new cluster gets \
-               its CA from etcdha apply";
+    let fix = advice!(
+        "name certificate and key of the CA: --pki-ca-cert FILE --pki-ca-key FILE, or pki.ca in \
+         the cluster file; a passphrase goes into ETCDHA_CA_PASSPHRASE. A new cluster gets its \
+         CA from {}",
+        WorkflowRequest::Apply
+    );
     Refusal::new(RefusalId::CaUnusable, why, fix)
 }
 
@@ -236,7 +240,10 @@ impl Signer<'_> {
             Refusal::new(
                 RefusalId::RequestRefused,
                 what,
-                "make the request again: etcdha certs csr",
+                advice!(
+                    "make the request again: {}",
+                    SetupRequest::RequestCertificates { all: false }
+                ),
             )
         })?;
         let (layout, pair) = self.pair_paths(path)?;
@@ -392,7 +399,10 @@ fn ensure_matching_key(
     }
     let (key, csr) = (pair.key.display(), path.display());
     let what = format!("{key} is not the key that {csr} was made with");
-    let fix = "make the request again from that key: etcdha certs csr";
+    let fix = advice!(
+        "make the request again from that key: {}",
+        SetupRequest::RequestCertificates { all: false }
+    );
     Err(Refusal::new(RefusalId::KeyMismatch, what, fix).into())
 }
 
@@ -402,8 +412,9 @@ fn refused(path: &Path, error: CsrError) -> SignError {
     let fix = match &error {
         CsrError::WantsAuthority { .. } | CsrError::Extension { .. } => {
             "ask for a request without that, or sign under a profile that allows it: --profile NAME"
+                .into()
         }
-        CsrError::San { .. } => "name them yourself: --names NAME,…",
+        CsrError::San { .. } => "name them yourself: --names NAME,…".into(),
         CsrError::Issue(
             IssueError::IssuerExpired { .. } | IssueError::IssuerNotYetValid { .. },
         ) => {
@@ -414,7 +425,10 @@ fn refused(path: &Path, error: CsrError) -> SignError {
             )
             .into();
         }
-        CsrError::Issue(_) => "correct the request (etcdha certs csr), the names or the profile",
+        CsrError::Issue(_) => advice!(
+            "correct the request ({}), the names or the profile",
+            SetupRequest::RequestCertificates { all: false }
+        ),
         _ => {
             let path = path.to_owned();
             return SignError::Input { path, error };

@@ -5,6 +5,7 @@
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::files::FileError;
 use etcdha_host::stat;
+use etcdha_model::request::CertificateRequest;
 use etcdha_model::{MemberSpec, NodeName};
 use etcdha_pki::CertificateAuthority;
 use etcdha_pki::inspect::{self, CertificateFacts};
@@ -110,15 +111,16 @@ pub(crate) fn signer(
     };
     if matches!(rotation_file(spec), Ok(Some(_))) {
         return Err(format!(
-            "{why}\nthe CA is being rotated; finish that first: etcdha certs rotate-ca"
+            "{why}\nthe CA is being rotated; finish that first: {}",
+            CertificateRequest::ROTATE_CA
         ));
     }
     let has_key = matches!(stat::is_file(spec.hosts.resolve(&named.key)), Ok(true));
     match on_node(spec, &named.key) {
         Some((holder, _)) if !has_key => Err(format!(
             "{why}\nthe CA's key was on {holder}, and no other node has a copy; if it is lost, \
-             remove {holder}, point pki.ca at the same paths on another member, and run etcdha certs \
-             rotate-ca"
+             remove {holder}, point pki.ca at the same paths on another member, and run {}",
+            CertificateRequest::ROTATE_CA
         )),
         _ => Err(why),
     }

@@ -7,6 +7,7 @@ use etcdha_host::probe::resolve;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{Container, StaticPod};
 use etcdha_manifest::{is_etcd_flag, names_a_file};
+use etcdha_model::request::{SetupRequest, WorkflowRequest};
 use etcdha_model::{EtcdUrl, EtcdVersion, ExtraArg, Host, NodeName, Scheme, tagged_release};
 
 use super::identity::{
@@ -94,8 +95,10 @@ pub(super) struct EtcdPodFacts {
 pub(super) fn read(pod: &StaticPod, hints: &HostHints<'_>) -> Result<EtcdPodFacts, Undetermined> {
     let container = Program::Etcd.container(pod);
     let container = container.ok_or_else(|| {
-        let fix = "name the manifest's host with --root DIR, or describe the cluster by flags: etcdha \
-                   init --member m1=10.0.0.11";
+        let fix = format!(
+            "name the manifest's host with --root DIR, or describe the cluster by flags: {}",
+            SetupRequest::InitFromFlags { etcd_version: None }
+        );
         Undetermined::new("no container runs etcd", fix)
     })?;
     let flags = Program::Etcd.flags(container);
@@ -159,7 +162,10 @@ fn ensure_flags_visible(flags: &Flags<'_>, image: Option<&str>) -> Result<(), Un
     let known = image.and_then(EtcdVersion::from_image);
     let version = known.map_or_else(|| "3.5.24".to_owned(), |version| version.to_string());
     let by_flags = format!(
-        "describe the cluster by flags alone: etcdha init --member m1=10.0.0.11 --etcd-version {version}"
+        "describe the cluster by flags alone: {}",
+        SetupRequest::InitFromFlags {
+            etcd_version: Some(version)
+        }
     );
     if flags.in_shell() {
         let what = "a shell script starts etcd, so its flags can't be determined";
@@ -278,8 +284,9 @@ fn note_insecure_flags(flags: &Flags<'_>, is_service: bool, notes: &mut Vec<Stri
     ] {
         if !urls::has_tls(flags, flag, is_service) {
             notes.push(format!(
-                "--{flag} is http: whoever reaches the port can connect, and nothing is encrypted; \
-                 etcdha certs enable-tls ends that"
+                "--{flag} is http: whoever reaches the port can connect, and nothing is \
+                 encrypted; {} ends that",
+                WorkflowRequest::EnableTls { close_plain: false }
             ));
             continue;
         }

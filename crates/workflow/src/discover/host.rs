@@ -8,6 +8,7 @@ use etcdha_host::{Host, files, stat};
 use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::matching::endpoint_owner;
 use etcdha_manifest::pod::StaticPod;
+use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, NodeName, PairFiles};
 use etcdha_pki::CertificateKind;
 use etcdha_plan::REMOVED;
@@ -169,9 +170,10 @@ pub fn finish(mut reading: HostReading, topology: Option<&str>) -> HostReading {
     let names: Vec<_> = reading.neighbours.iter().map(NodeName::as_str).collect();
     let neighbours = (!names.is_empty()).then(|| {
         format!(
-            "members from --initial-cluster, which etcd reads at its first start only: {}; compare \
-             with etcdha member list",
-            names.join(", ")
+            "members from --initial-cluster, which etcd reads at its first start only: {}; \
+             compare with {}",
+            names.join(", "),
+            Query::ListMembers
         )
     });
     let spec = &reading.spec;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use etcdha_host::Host;
 use etcdha_host::node::{Node, services_named};
 use etcdha_manifest::pod::StaticPod;
+use etcdha_model::request::SetupRequest;
 use etcdha_model::{EtcdVersion, ServiceSpec};
 
 use super::error::InitError;
@@ -49,10 +50,10 @@ pub(super) fn find(host: &Host) -> Result<Option<ServiceFacts>, InitError> {
     let pod = found.etcd.as_pod().map_err(|what| InitError::Unsupported {
         path: host.path(&found.path).shown(),
         what,
-        fixes: vec![
-            "describe the cluster by flags: etcdha init --topology external --member e1=10.0.0.11"
-                .to_owned(),
-        ],
+        fixes: vec![format!(
+            "describe the cluster by flags: {}",
+            SetupRequest::InitExternal
+        )],
     })?;
     let (service, defaults) = (&found.etcd.service, ServiceSpec::default());
     let command = service.command().join(" ");

@@ -96,7 +96,7 @@ fn separate_log_note(
     let consequence = if is_service {
         "a new member needs the same directory"
     } else {
-        "a new member gets no such directory, and a manifest from etcdha render static-pod must not \
+        "a new member gets no such directory, and a manifest that etcdha has rendered must not \
          replace this one"
     };
     Some(format!(

@@ -8,6 +8,7 @@ use std::time::Duration;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{parallel_map, program, stat};
+use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 
 use super::files::config_path;
@@ -64,8 +65,11 @@ pub fn run_on_nodes(spec: &Cluster, only: &[NodeName], args: &[&str]) -> Vec<Nod
             // A control plane node uses its own apiserver.
             Ok(None) if only.is_empty() && !member.is_worker() => return None,
             Ok(None) => {
-                let why = "it has no front end; to install it: etcdha frontend install";
-                (false, Err(why.to_owned()))
+                let why = format!(
+                    "it has no front end; to install it: {}",
+                    FrontEndRequest::INSTALL
+                );
+                (false, Err(why))
             }
             Err(why) => (false, Err(why)),
         };

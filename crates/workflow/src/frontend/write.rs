@@ -8,7 +8,8 @@ use etcdha_host::{HostPath, stat};
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
-use etcdha_model::{MemberSpec, RefusalId, file_bytes};
+use etcdha_model::request::Query;
+use etcdha_model::{MemberSpec, RefusalId, advice, file_bytes};
 use etcdha_plan::{Action, FileExpectation, Plan, Step, Target, WriteFile};
 
 use super::files::{
@@ -315,6 +316,9 @@ fn foreign(path: &HostPath) -> Refusal {
     Refusal::new(
         RefusalId::FileExists,
         format!("{path} already exists, and was not written by etcdha"),
-        "check it with etcdha lint and move it away, or name another directory: --out DIR",
+        advice!(
+            "check it with {} and move it away, or name another directory: --out DIR",
+            Query::Lint
+        ),
     )
 }

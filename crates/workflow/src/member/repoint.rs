@@ -3,6 +3,7 @@
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
+use etcdha_model::request::Query;
 use etcdha_plan::Plan;
 use etcdha_planner::commands::repoint;
 use etcdha_planner::examine::next_start;
@@ -83,7 +84,10 @@ pub async fn bootstrap_warnings(request: &ApiserverRequest, access: &ClusterAcce
         return Vec::new();
     }
     let Ok(view) = etcd::observe(access).await else {
-        return vec!["The members' manifests were not checked: see etcdha status.".to_owned()];
+        return vec![format!(
+            "The members' manifests were not checked: see {}.",
+            Query::Status
+        )];
     };
     let configs = observe_next_starts(&request.spec, &view, &request.backup_dir);
     let (problems, _) = next_start::warnings(&request.spec, &view, &configs);

@@ -1,6 +1,7 @@
 //! Whether the snapshot schedule has to follow a change of the members.
 
 use etcdha_host::parallel_map;
+use etcdha_model::request::SnapshotRequest;
 
 use crate::Cluster;
 use crate::collect::schedules::has_schedule;
@@ -8,7 +9,7 @@ use crate::hosts::identity;
 
 /// Returns what to do if one of the `added` members has no schedule, and the cluster should have one.
 /// A host that can't be read is left out, because `status` reports it.
-pub fn advice(spec: &Cluster, added: &[String]) -> Option<&'static str> {
+pub fn advice(spec: &Cluster, added: &[String]) -> Option<String> {
     if added.is_empty() {
         return None;
     }
@@ -23,11 +24,15 @@ pub fn advice(spec: &Cluster, added: &[String]) -> Option<&'static str> {
         return None;
     }
     if spec.backup.is_some() {
-        return Some("let the backups follow the members: etcdha snapshot schedule install");
+        return Some(format!(
+            "let the backups follow the members: {}",
+            SnapshotRequest::InstallSchedule { is_declared: true }
+        ));
     }
-    found.contains(&(false, true)).then_some(
-        "a new member has no snapshot schedule, so run your etcdha snapshot schedule install again",
-    )
+    found.contains(&(false, true)).then_some(format!(
+        "a new member has no snapshot schedule, so run your {} again",
+        SnapshotRequest::InstallSchedule { is_declared: true }
+    ))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, fact
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{Host, parallel_map, stat};
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
+use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity};
 
 use super::cgroups;
@@ -129,13 +130,20 @@ fn lack_of_etcd(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Finding>, Fil
     let mut findings = Vec::new();
     if !stat::is_file(node.path(&service.binary))? {
         let message = format!("there is no {}", service.binary.display());
-        let fix = "install etcd there, or run etcdha apply with --install-etcd FILE";
-        findings.push(finding(Severity::Error, message, fix));
+        let fix = format!(
+            "install etcd there, or run {} with --install-etcd FILE",
+            WorkflowRequest::Apply
+        );
+        findings.push(finding(Severity::Error, message, &fix));
     }
     if node.account(&service.user)?.is_none() {
         let message = format!("there is no user {}, who is to run etcd", service.user);
         findings.push(if service.manage {
-            finding(Severity::Warning, message, "etcdha apply makes that user")
+            finding(
+                Severity::Warning,
+                message,
+                &format!("{} makes that user", WorkflowRequest::Apply),
+            )
         } else {
             let fix = format!("useradd --system --no-create-home {}", service.user);
             finding(Severity::Error, message, &fix)

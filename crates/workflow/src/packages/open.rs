@@ -9,7 +9,8 @@ use std::str::FromStr;
 use etcdha_clients::download::{DownloadUrl, download};
 use etcdha_formats::packages::{self, Digesting, PackagesError};
 use etcdha_host::{files, stat};
-use etcdha_model::RefusalId;
+use etcdha_model::request::SetupRequest;
+use etcdha_model::{RefusalId, advice};
 use etcdha_plan::Progress;
 
 use super::{Packages, Reporting, directory, failed, spool};
@@ -118,8 +119,11 @@ pub(super) fn refusal(source: impl AsRef<Path>, error: &PackagesError, fix: &str
             Refusal::new(RefusalId::PackagesIncomplete, what, "add it there")
         }
         PackagesError::Bundle => {
-            let fix =
-                "a bundle is for etcdha bundle apply; make packages with etcdha node packages";
+            let fix = advice!(
+                "a bundle is for {}; make packages with {}",
+                SetupRequest::ApplyBundle,
+                SetupRequest::MakePackages
+            );
             Refusal::new(RefusalId::PackagesDamaged, what, fix)
         }
         _ => Refusal::new(RefusalId::PackagesDamaged, what, fix),

@@ -4,7 +4,8 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 use etcdha_formats::packages::{ImageArchive, Index, image_name};
-use etcdha_model::{RefusalId, bytes, counted};
+use etcdha_model::request::SetupRequest;
+use etcdha_model::{RefusalId, advice, bytes, counted};
 use etcdha_plan::{Action, EnableUnit, FileToInstall, ImportImages, InstallFiles, Plan};
 
 use super::observe::{ObservedHost, PLACES, Runtime};
@@ -126,8 +127,10 @@ pub(crate) fn ensure_images(
     }
     let (name, missing) = (&host.name, missing.join("\n"));
     let what = format!("neither {name} nor the packages have these images:\n{missing}");
-    let fix = "correct the versions in the cluster file, or add each to the packages: etcdha \
-               node packages --image NAME";
+    let fix = advice!(
+        "correct the versions in the cluster file, or add each to the packages: {}",
+        SetupRequest::MakePackagesWithImage
+    );
     Err(Refusal::new(RefusalId::ImageMissing, what, fix))
 }
 

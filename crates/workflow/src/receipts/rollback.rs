@@ -122,7 +122,7 @@ pub fn plan_rollback(
         }
         match step.action.reversibility() {
             Reversibility::Irreversible(instead) if record.state.is_done() => {
-                return end(instead.to_owned());
+                return end(instead);
             }
             Reversibility::NotNeeded | Reversibility::Irreversible(_) => continue,
             Reversibility::Exact | Reversibility::BestEffort(_) | Reversibility::Leaves(_) => {}

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::recovering::RecoveryObservation;
+use etcdha_model::request::SnapshotRequest;
 use etcdha_model::shell_word;
 use etcdha_planner::commands::recover::guards::nothing_left;
 use etcdha_planner::commands::recover::history::{History, histories};
@@ -152,9 +153,10 @@ impl Rescue<'_> {
                 backup.describe()
             ),
             None => format!(
-                "No backup was found in {}. One with a revision above {revision} is better: etcdha \
-                 snapshot list shows revisions.",
-                self.backups.describe()
+                "No backup was found in {}. One with a revision above {revision} is better: {} \
+                 shows revisions.",
+                self.backups.describe(),
+                SnapshotRequest::List(None)
             ),
         }
     }

@@ -9,6 +9,7 @@ pub mod phases;
 mod scope;
 mod unfinished;
 
+use etcdha_model::request::Query;
 use etcdha_planner::commands::repair;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, Once, OnceLock};
@@ -364,8 +365,9 @@ impl Run {
             && let Err(error) = self.close(unfinished, RunResult::Continued)
         {
             tracing::warn!(
-                "the earlier run could not be marked as finished: {error}. If etcdha status still \
-                 names it, run this command again"
+                "the earlier run could not be marked as finished: {error}. If {} still names it, \
+                 run this command again",
+                Query::Status
             );
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use etcdha_model::request::SnapshotRequest;
 use etcdha_planner::commands::restore::snapshot_notes::encryption_keys_note;
 use etcdha_workflow::snapshot::drill::{DrillPlan, DrillResult};
 use jiff::Timestamp;
@@ -183,7 +184,10 @@ impl Report for DrillReport<'_> {
         }
         self.total_loss.print(page, "It");
         if !self.is_proven() {
-            page.hint("Next: save another snapshot (etcdha snapshot save) and drill that");
+            page.hint(format!(
+                "Next: save another snapshot ({}) and drill that",
+                SnapshotRequest::Save("backups/".into())
+            ));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! `etcdha restore` for hosts that are set up: it replaces their data.
 
+use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_planner::commands::restore::choice::ensure_same_moment;
 use std::time::Duration;
 
@@ -44,7 +45,16 @@ pub(super) fn run_former_spelling(
     output: &Output,
 ) -> Outcome {
     let Some(own) = cluster_source::read(session)? else {
-        let fix = "or take the one in an encrypted backup: etcdha restore --identity FILE";
+        let fix = format!(
+            "or take the one in an encrypted backup: {}",
+            WorkflowRequest::restore(
+                Backup {
+                    needs_identity: true,
+                    ..Backup::by_default()
+                },
+                &[]
+            )
+        );
         return Err(cluster_source::no_file().fix(fix));
     };
     ensure_members_remain(&own.checked.spec, &args.without)?;
@@ -249,10 +259,10 @@ fn wait_for_nodes(
 }
 
 /// Suggests `--without` for a missing root: a permanently lost host can't be mounted.
-fn suggest_without(mut refusal: Refusal) -> Refusal {
+fn suggest_without(refusal: Refusal) -> Refusal {
     if refusal.id == RefusalId::HostRootMissing {
-        refusal.fix.push_str(
-            "; if the host is lost for good: --without NAME; if all masters are, name their \
+        return refusal.or_else(
+            "if the host is lost for good: --without NAME; if all masters are, name their \
                  successors: --member NAME=ADDRESS",
         );
     }

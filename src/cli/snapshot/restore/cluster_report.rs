@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use etcdha_host::stat;
+use etcdha_model::request::Query;
 use etcdha_model::{counted, shell_word};
 use etcdha_plan::{Action, Applied, Receipt, Step, StepRecord};
 use etcdha_planner::commands::restore::cluster::PlannedRestore;
@@ -241,7 +242,10 @@ impl Report for ClusterRestoreReport<'_> {
             ));
         }
         self.old_data(page);
-        page.hint("Next: check it with etcdha status; then save a snapshot of it");
+        page.hint(format!(
+            "Next: check it with {}; then save a snapshot of it",
+            Query::Status
+        ));
         page.hint(format!("Receipt: {receipt}"));
     }
 }

@@ -3,6 +3,7 @@
 use std::os::unix::fs::FileExt;
 
 use etcdha_inventory::Inventory;
+use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{NodeName, RefusalId, hex};
 use etcdha_planner::commands::restore::choice::{Choice, Goal, Intent, Procedure, choose};
 use etcdha_planner::commands::restore::rebuild::{Target, decide, target};
@@ -156,13 +157,17 @@ impl Restore<'_> {
         };
         match recover_for_restore(request, self.session, output) {
             Err(error) if error.is_refusal(RefusalId::NothingLeft) => {
-                output.note(sanitize(&format!("The backup is used instead, because {}.", error.reason())));
+                output.note(sanitize(&format!(
+                    "The backup is used instead, because {}.",
+                    error.reason()
+                )));
                 self.use_backup(None)
             }
-            Err(error) if error.is_refused_before_any_change() => Err(error.fix(
-                "if that advice names a flag which restore lacks, run etcdha recover with it; to go \
-                 back to the backup instead, add --replace-running",
-            )),
+            Err(error) if error.is_refused_before_any_change() => Err(error.fix(format!(
+                "if that advice names a flag which restore lacks, run {} with it; to go back \
+                     to the backup instead, add --replace-running",
+                WorkflowRequest::recover(&[])
+            ))),
             outcome => outcome,
         }
     }

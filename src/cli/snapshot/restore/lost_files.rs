@@ -1,5 +1,6 @@
 //! `etcdha restore` for hosts that have lost files, but not their data.
 
+use etcdha_model::request::Query;
 use etcdha_planner::commands::restore::lost_files::RepairRequest;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -75,7 +76,7 @@ async fn apply_and_report(
     let masters = repair.masters();
     let members = repair.members();
     let mut remaining = repair.problems();
-    let quorum_problem = repair.quorum_problem().map(str::to_owned);
+    let quorum_problem = repair.quorum_problem();
     let change = Change {
         plan: planned.plan.clone(),
         args: args.change,
@@ -112,7 +113,7 @@ async fn apply_and_report(
         Ok(verdict) => (Some(verdict.summary.clone()), lines(verdict.problems())),
         Err(error) => (
             None,
-            vec![format!("{error}; fix: etcdha doctor says what to do")],
+            vec![format!("{error}; fix: {} says what to do", Query::Doctor)],
         ),
     };
     remaining.extend(quorum_problem.filter(|_| !problems.is_empty()));

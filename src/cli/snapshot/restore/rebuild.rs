@@ -2,6 +2,7 @@
 
 use clap::Args;
 use etcdha_model::counted;
+use etcdha_model::request::Query;
 use etcdha_planner::commands::restore::rebuild::{Lost, NewHost, RebuildRequest};
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
@@ -245,7 +246,10 @@ impl Report for RebuildReport {
                 nodes.renewed
             ));
         }
-        page.hint("Next: make sure that it is backed up again: etcdha doctor");
+        page.hint(format!(
+            "Next: make sure that it is backed up again: {}",
+            Query::Doctor
+        ));
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }

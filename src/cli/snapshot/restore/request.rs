@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::supervisor::MemberSupervisor;
+use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, SnapshotLocation, Topology};
 use etcdha_plan::InitialPeer;
 use etcdha_planner::commands::restore::member::{MemberRestore, RequestedOwner};
@@ -48,8 +49,9 @@ fn warn_of_other_urls(
     if !stated.is_empty() && !stated.iter().any(is_written) {
         output.warn(format!(
             "{name} advertises {}, which the restored data will not list: name every member's \
-             peer URLs in --initial-cluster, or use etcdha restore",
-            stated.join(",")
+             peer URLs in --initial-cluster, or use {}",
+            stated.join(","),
+            WorkflowRequest::restore(Backup::by_default(), &[])
         ));
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use etcdha_model::request::{SetupRequest, SnapshotRequest};
 use etcdha_model::{NodeName, SnapshotLocation, parse_duration};
 use etcdha_plan::{Context, Plan};
 use etcdha_workflow::config::file::ClusterFile;
@@ -277,7 +278,10 @@ impl InstallArgs {
         let Some(backup) = file.and_then(|file| file.checked.spec.backup.as_ref()) else {
             return Err(
                 CliError::usage("no LOCATION is given, and no cluster file has backup:").fix(
-                    "name it: etcdha snapshot schedule install /var/backups/etcd --keep-last 8",
+                    format!(
+                        "name it: {}",
+                        SnapshotRequest::InstallSchedule { is_declared: false }
+                    ),
                 ),
             );
         };
@@ -311,8 +315,9 @@ impl InstallArgs {
             " No etcd runs here, so its job will fail unless --endpoints names the members."
         };
         Ok(format!(
-            "{why}, so the schedule is installed only on this machine.{lack} To install it on the \
-             members, write a file that reaches them: etcdha discover USER@HOST"
+            "{why}, so the schedule is installed only on this machine.{lack} To install it on \
+             the members, write a file that reaches them: {}",
+            SetupRequest::Discover
         ))
     }
 }

@@ -3,6 +3,7 @@
 use clap::Args;
 use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
+use etcdha_model::request::{SnapshotRequest, WorkflowRequest};
 use etcdha_model::{MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination};
 use etcdha_plan::{Context, Target};
 use etcdha_workflow::Cluster;
@@ -57,16 +58,17 @@ pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outc
         let mut members = spec.iter().flat_map(|spec| &spec.members);
         if !members.any(|member| member.name.as_str() == name) {
             plan.notes.push(format!(
-                "etcdha undo can put the schedule back on {name} only while the cluster file has \
-                 that node, without state: absent."
+                "{} can put the schedule back on {name} only while the cluster file has that \
+                 node, without state: absent.",
+                WorkflowRequest::Undo
             ));
         }
     }
     if !plan.is_empty() && spec.as_ref().is_some_and(|spec| spec.backup.is_some()) {
-        plan.notes.push(
-            "The cluster file has backup:, so etcdha apply installs that schedule again."
-                .to_owned(),
-        );
+        plan.notes.push(format!(
+            "The cluster file has backup:, so {} installs that schedule again.",
+            WorkflowRequest::Apply
+        ));
     }
     let scope = spec.as_deref().map(Scope::cluster);
     let change = Change {
@@ -93,8 +95,10 @@ pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outc
 fn all_nodes(spec: &Cluster, output: &Output) -> Result<Vec<Node>, CliError> {
     let required = spec.etcd_members().filter(|member| member.is_elsewhere());
     identity::ensure_running(spec, required).map_err(|refusal| {
-        CliError::refusal(refusal)
-            .fix("or name only the other nodes: etcdha snapshot schedule remove NODE…")
+        CliError::refusal(refusal).fix(format!(
+            "or name only the other nodes: {}",
+            SnapshotRequest::RemoveSchedule
+        ))
     })?;
     let checked = parallel_map(&spec.members, |member| {
         (member, identity::ensure_running(spec, [member]))

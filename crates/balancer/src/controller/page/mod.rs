@@ -15,6 +15,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_model::Html;
 use etcdha_model::Sha256;
+use etcdha_model::request::FrontEndRequest;
 use humanize::{format_elapsed, format_time};
 use jiff::Timestamp;
 
@@ -154,11 +155,11 @@ fn drained(html: &mut Html, service: &ServiceReport) {
         .iter()
         .map(|it| it.name.as_ref().unwrap_or(&it.address));
     let names: Vec<_> = names.map(String::as_str).collect();
-    let addresses: Vec<_> = drained.iter().map(|it| it.address.as_str()).collect();
+    let undrain = FrontEndRequest::Undrain(drained.iter().map(|it| it.address.clone()).collect());
     html.raw("<p class=\"alarm drained\"><strong>Drained by hand:</strong> ");
     html.text(names.join(", "));
-    html.raw(". When the work there is done, on this node: <code>etcdha frontend undrain ");
-    html.text(addresses.join(" ")).raw("</code></p>");
+    html.raw(". When the work there is done, on this node: <code>");
+    html.text(undrain.to_string()).raw("</code></p>");
 }
 
 fn footer(html: &mut Html, report: &ControllerReport) {

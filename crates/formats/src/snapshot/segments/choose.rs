@@ -3,7 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use etcdha_model::{Refusal, RefusalId};
+use etcdha_model::request::SnapshotRequest;
+use etcdha_model::{Refusal, RefusalId, advice};
 use jiff::{Timestamp, Zoned};
 
 use super::{Base, Moment, Period, typed_time};
@@ -169,9 +170,12 @@ fn in_gap(periods: &[Period<'_>], at: At) -> Refusal {
         return Refusal::new(RefusalId::MomentNotRestorable, what, fix);
     }
     let fix = if flags.is_empty() {
-        "see what is there: etcdha snapshot list LOCATION".to_owned()
+        advice!(
+            "see what is there: {}",
+            SnapshotRequest::List(Some("LOCATION".into()))
+        )
     } else {
-        format!("name a moment that can be restored: {}", flags.join(" or "))
+        format!("name a moment that can be restored: {}", flags.join(" or ")).into()
     };
     Refusal::new(RefusalId::MomentNotRestorable, what, fix)
 }

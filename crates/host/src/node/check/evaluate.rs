@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use etcdha_model::request::{SetupRequest, WorkflowRequest};
 use etcdha_model::{NodeName, Severity};
 
 use super::cgroups::CgroupFacts;
@@ -42,7 +43,9 @@ const BAD_LATENCY: Duration = Duration::from_millis(100);
 const MAX_SKEW_MILLIS: i64 = 1000;
 
 /// The fix for everything that `etcdha node prepare` corrects.
-const PREPARE: &str = "etcdha node prepare";
+fn prepare_advice() -> String {
+    SetupRequest::PREPARE.to_string()
+}
 
 /// Returns all findings, by node in the given order.
 pub fn evaluate(nodes: &[CheckedHost]) -> Vec<Finding> {
@@ -109,15 +112,15 @@ impl Findings<'_> {
         if node.roles.pods && facts.swap_policy != SwapPolicy::Allowed {
             if !facts.swaps.is_empty() {
                 let what = format!("swap is on: {}", facts.swaps.join(", "));
-                self.error(Rule::SwapOn, what, PREPARE);
+                self.error(Rule::SwapOn, what, prepare_advice());
             }
             for line in &facts.fstab_swaps {
                 let what = format!("/etc/fstab turns swap on at the next boot: {line}");
-                self.warn(Rule::SwapReturns, what, PREPARE);
+                self.warn(Rule::SwapReturns, what, prepare_advice());
             }
             for unit in &facts.swap_units {
                 let what = format!("{unit} turns swap on at the next boot");
-                self.warn(Rule::SwapReturns, what, PREPARE);
+                self.warn(Rule::SwapReturns, what, prepare_advice());
             }
         }
         for module in &facts.modules {
@@ -125,11 +128,11 @@ impl Findings<'_> {
             match (module.is_loaded, module.is_persistent) {
                 (false, _) => {
                     let what = format!("the kernel module {name} is not loaded");
-                    self.warn(Rule::ModuleMissing, what, PREPARE);
+                    self.warn(Rule::ModuleMissing, what, prepare_advice());
                 }
                 (true, false) => {
                     let what = format!("{name} is loaded, but will not be after a reboot");
-                    self.warn(Rule::ModuleNotKept, what, PREPARE);
+                    self.warn(Rule::ModuleNotKept, what, prepare_advice());
                 }
                 _ => {}
             }
@@ -137,8 +140,11 @@ impl Findings<'_> {
         for setting in &facts.settings {
             let (name, wanted) = (&setting.name, setting.required);
             let fix = match &setting.overridden_by {
-                Some(file) => format!("remove its line from {file}; then {PREPARE}"),
-                None => PREPARE.to_owned(),
+                Some(file) => format!(
+                    "remove its line from {file}; then {}",
+                    SetupRequest::PREPARE
+                ),
+                None => prepare_advice(),
             };
             match &setting.found {
                 Some(found) if found != wanted => {
@@ -165,8 +171,11 @@ impl Findings<'_> {
         }
         if let Some(member) = &facts.leftovers {
             let what = format!("data of member {member} is there, and no etcd runs");
-            let fix = "if the other members work: etcdha member replace, which sets that data aside; \
-                       if none does: etcdha recover rescued.db";
+            let fix = format!(
+                "if the other members work: {}, which sets that data aside; if none does: {}",
+                WorkflowRequest::ReplaceMember("NAME".into()),
+                WorkflowRequest::recover(&[])
+            );
             self.warn(Rule::Leftovers, what, fix);
         }
         if !node.roles.pods {
@@ -267,7 +276,7 @@ impl Findings<'_> {
 
     fn names(&mut self, node: &CheckedHost, nodes: &[CheckedHost]) {
         for ((name, owner), found) in node.names.iter().zip(&node.probe.names) {
-            let fix = format!("{PREPARE}, or correct the DNS records");
+            let fix = format!("{}, or correct the DNS records", SetupRequest::PREPARE);
             let is_own = *owner == node.name;
             if found.is_empty() {
                 let knows = |other: &&CheckedHost| {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use etcdha_model::request::RepointRequest;
 use etcdha_model::{EtcdUrl, Host, Scheme};
 
 use crate::apiserver::{etcd_of, parse_override};
@@ -334,7 +335,10 @@ fn local_member_only(file_set: &FileSet<'_>, sink: &mut Sink) {
         {
             let size = size.max(members.len());
             let message = format!("only the local member is used, of {size}");
-            let fix = "fine behind a load balancer; otherwise: etcdha etcd repoint";
+            let fix = format!(
+                "fine behind a load balancer; otherwise: {}",
+                RepointRequest::default()
+            );
             sink.report_in(apiserver.index, apiserver.at(SERVERS), message, fix);
         }
     }

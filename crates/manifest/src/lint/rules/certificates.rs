@@ -1,5 +1,6 @@
 //! M070–M079: whether the certificates will be accepted. These rules need the host's files.
 
+use etcdha_model::request::CertificateRequest;
 use etcdha_model::{counted, shell_word};
 use jiff::{SignedDuration, Timestamp};
 
@@ -182,7 +183,11 @@ fn san_lacks_advertised(workload: &Workload<'_>, sink: &mut Sink) {
                     fact.names(),
                     url.host
                 );
-                let fix = format!("issue it again with {}: etcdha certs renew", url.host);
+                let fix = format!(
+                    "issue it again with {}: {}",
+                    url.host,
+                    CertificateRequest::RENEW
+                );
                 sink.report(workload.at(cert), message, fix);
             }
         }
@@ -203,7 +208,11 @@ fn san_lacks_listened(workload: &Workload<'_>, sink: &mut Sink) {
                 fact.names(),
                 url.host
             );
-            let fix = format!("issue it again with {}: etcdha certs renew", url.host);
+            let fix = format!(
+                "issue it again with {}: {}",
+                url.host,
+                CertificateRequest::RENEW
+            );
             sink.report(workload.at("cert-file"), message, fix);
         }
     }
@@ -307,7 +316,7 @@ fn validity(workload: &Workload<'_>, sink: &mut Sink) {
         sink.report(
             workload.at(flag),
             message,
-            "etcdha certs renew; check the host's clock",
+            format!("{}; check the host's clock", CertificateRequest::RENEW),
         );
     }
 }
@@ -322,7 +331,11 @@ fn expires(workload: &Workload<'_>, sink: &mut Sink) {
                 day(fact.not_after),
                 counted(days, "day")
             );
-            sink.report(workload.at(flag), message, "etcdha certs renew");
+            sink.report(
+                workload.at(flag),
+                message,
+                CertificateRequest::RENEW.to_string(),
+            );
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{EtcdUrl, Host};
 
 use crate::lint::evidence::DataDirFact;
@@ -270,7 +271,10 @@ fn existing_alone(workload: &Workload<'_>, sink: &mut Sink) {
         sink.report(
             workload.at(STATE),
             message.into(),
-            "list every member; if this one has lost its data: etcdha member replace",
+            format!(
+                "list every member; if this one has lost its data: {}",
+                WorkflowRequest::ReplaceMember("NAME".into())
+            ),
         );
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use etcdha_host::node::{Node, pod_log};
 use etcdha_host::{files, stat, systemd};
+use etcdha_model::request::CertificateRequest;
 use etcdha_model::{RefusalId, shell_word};
 use tokio::time::sleep;
 
@@ -158,7 +159,8 @@ pub(in crate::steps) fn rejected_peer(node: &Node, since: SystemTime) -> Option<
             "{on} rejects a member that connects from {source}, which its peer certificate lacks"
         ),
         fix: format!(
-            "add {source} to that member's extraNames in the cluster file, then: etcdha certs renew"
+            "add {source} to that member's extraNames in the cluster file, then: {}",
+            CertificateRequest::RENEW
         ),
     })
 }

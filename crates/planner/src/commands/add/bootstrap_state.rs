@@ -86,11 +86,13 @@ impl<'a> Builder<'a> {
                 let reason = format!("The restart is postponed: {}.", refusal.what);
                 Ok([vec![reason], self.bootstrap_notes(false)].concat())
             }
-            Err(mut refusal) => {
+            Err(refusal) => {
                 // This command has no --allow-quorum-risk, because the restart can always wait.
                 if refusal.id == RefusalId::NodeAboutToFail {
                     let advice = at_risk_advice(&surroundings.kubernetes);
-                    refusal.fix = format!("{advice}, or postpone the restart with --no-restart");
+                    return Err(refusal.with_fix(format!(
+                        "{advice}, or postpone the restart with --no-restart"
+                    )));
                 }
                 Err(refusal)
             }

@@ -1,7 +1,8 @@
 //! Judges the connections that a join adds.
 
 use etcdha_inventory::joining::Link;
-use etcdha_model::{NodeName, Refusal, RefusalId};
+use etcdha_model::request::{CertificateRequest, Existing};
+use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 
 /// The addresses that a new certificate of this node needs beside the declared ones.
 pub(super) fn sources_of(links: &[Link], node: &NodeName) -> Vec<String> {
@@ -21,8 +22,9 @@ pub(super) fn check(links: &[Link]) -> Result<(), Refusal> {
             let what = format!(
                 "{from} connects to {to} from {source}, which its peer certificate lacks, so {to} would reject it"
             );
-            let fix = format!(
-                "add {source} to extraNames of {from} in the cluster file, then: etcdha certs renew {from}"
+            let fix = advice!(
+                "add {source} to extraNames of {from} in the cluster file, then: {}",
+                CertificateRequest::issue(vec![from.clone()], Existing::Renew)
             );
             return Err(Refusal::new(RefusalId::SourceAddress, what, fix));
         }

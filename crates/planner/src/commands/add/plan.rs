@@ -13,7 +13,7 @@ use etcdha_inventory::issuance::Retained;
 use etcdha_inventory::joining::{CaFileState, DataDirState, JoiningHost};
 use etcdha_manifest as manifest;
 use etcdha_manifest::EtcdPodConfig;
-use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, bytes, counted};
+use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, advice, bytes, counted};
 use etcdha_plan::{
     Action, AddLearner, CaTarget, CopyFromMaster, FileExpectation, InstallCa, JoinTarget,
     MakeLeaves, Plan, PrepareDataDir, Promote, Step, Target, VerifyMembers, VotersAfter,
@@ -26,7 +26,7 @@ use super::{links, releases};
 use crate::Planning;
 use crate::issuing::{LeafDestination, assign_peer_ca, ca_fallback_note, leaf_issue};
 use crate::member_files::{MANIFEST_MODE, ca_in, etcd_manifest, pod_config};
-use crate::request::AddRequest;
+use crate::request::{AddRequest, Query};
 
 /// How long every voter must have been connected before etcd accepts another member
 /// (`HealthInterval` in etcd's `server/etcdserver/server.go`). The wait happens while the new
@@ -325,7 +325,7 @@ impl<'a> Builder<'a> {
         self.trust_peer_ca(&mut config.etcd);
         let render = |config: &EtcdPodConfig| {
             manifest::render(config).map_err(|error| {
-                let fix = "correct the cluster file: etcdha lint";
+                let fix = advice!("correct the cluster file: {}", Query::Lint);
                 Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
             })
         };

@@ -7,15 +7,17 @@ use etcdha_inventory::joining::JoiningHost;
 use etcdha_manifest::{ClusterState, render, render_unit};
 use etcdha_model::{
     ClusterSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, MemberSpec, NodeName, Refusal, RefusalId,
+    advice,
 };
 
 use super::facts::{Facts, newcomers};
 use crate::Planning;
 use crate::guards::releases::{
-    self, END_DOWNGRADE, forgotten_promotions, pending_downgrade, releases, require_supported,
+    self, end_downgrade_advice, forgotten_promotions, pending_downgrade, releases,
+    require_supported,
 };
 use crate::member_files::{pod_config, unit_config};
-use crate::request::AddRequest;
+use crate::request::{AddRequest, Query, ReleaseRequest};
 
 /// The release that a joining member would start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,7 +111,7 @@ pub(crate) fn check_can_join(
         let rendered = render_unit(&unit_config(spec, member, alone, state));
         rendered.err().map(|error| error.to_string())
     };
-    let fix = "correct the cluster file: etcdha lint";
+    let fix = advice!("correct the cluster file: {}", Query::Lint);
     error.map_or(Ok(()), |what| {
         Err(Refusal::new(RefusalId::ManifestImpossible, what, fix))
     })
@@ -122,7 +124,7 @@ fn check_cluster(view: &ClusterView) -> Result<(), Refusal> {
         return Err(Refusal::new(
             RefusalId::VersionMismatch,
             what,
-            END_DOWNGRADE,
+            end_downgrade_advice(),
         ));
     }
     Ok(())
@@ -144,14 +146,16 @@ fn check_compatible(
         let (what, fix) = match found {
             JoiningRelease::Installed(_) => (
                 format!("the cluster runs etcd {cluster}, but {name} has etcd {joining}"),
-                format!(
-                    "install etcd {cluster} on {name}. If it is a member and has its data, it needs \
-                     no replacement, only: etcdha etcd upgrade --to {cluster}"
+                advice!(
+                    "install etcd {cluster} on {name}. If it is a member and has its data, it \
+                     needs no replacement, only: {}",
+                    ReleaseRequest::upgrade(&cluster)
                 ),
             ),
             JoiningRelease::Declared(_) => (
                 format!("the cluster runs etcd {cluster}, the cluster file asks for {joining}"),
-                format!("set etcd.version to {cluster} in the cluster file, or --etcd-version"),
+                format!("set etcd.version to {cluster} in the cluster file, or --etcd-version")
+                    .into(),
             ),
         };
         return Err(Refusal::new(RefusalId::VersionMismatch, what, fix));

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use etcdha_inventory::joining::{DataDirState, Inherited, JoiningHost};
 use etcdha_manifest as manifest;
-use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId};
+use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, advice};
 use etcdha_plan::{
     Action, FileExpectation, JoinTarget, SetService, StartService, WaitTried, WriteFile,
 };
@@ -19,6 +19,7 @@ use etcdha_plan::{
 use super::plan::Builder;
 use super::preflight::Membership;
 use crate::member_files::{UNIT_MODE, chown_files, unit_config};
+use crate::request::Query;
 
 impl Builder<'_> {
     /// Prepares and starts the services on all hosts before the first member is added, so that the
@@ -132,7 +133,7 @@ impl Builder<'_> {
         let mut config = unit_config(cluster, spec, members, manifest::ClusterState::Existing);
         self.trust_peer_ca(&mut config.etcd);
         let files = manifest::render_unit(&config).map_err(|error| {
-            let fix = "correct the cluster file: etcdha lint";
+            let fix = advice!("correct the cluster file: {}", Query::Lint);
             Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
         })?;
         if let Some(inherited) = target.inherited() {

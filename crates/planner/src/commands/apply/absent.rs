@@ -6,12 +6,12 @@
 use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
-use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal, RefusalId, advice};
 use etcdha_plan::{Action, DeleteNode, DrainNode, RecordRemoval, Step, Target};
 
 use crate::Planning;
 use crate::credentials::ADMIN_CONF;
-use crate::request::NodesRequest;
+use crate::request::{NodesRequest, WorkflowRequest};
 
 /// Refuses an entry whose node has joined after its last removal, unless it is among `confirmed`.
 ///
@@ -42,9 +42,9 @@ fn ensure_not_later(
          at {}",
         removal.at
     );
-    let fix = format!(
-        "to keep it, delete state: absent from its entry; to remove it, run: etcdha apply \
-         --remove-again {name}"
+    let fix = advice!(
+        "to keep it, delete state: absent from its entry; to remove it, run: {}",
+        WorkflowRequest::RemoveAgain(name.clone())
     );
     Err(Refusal::new(RefusalId::NodeJoinedLater, what, fix))
 }

@@ -12,7 +12,7 @@ use etcdha_plan::{
 use super::endpoint::shared_endpoint;
 use super::kube_proxy;
 use crate::credentials::admin_conf;
-use crate::request::KubeletRedirect;
+use crate::request::{FrontEndRequest, KubeletRedirect};
 
 /// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
 /// certificate looks again every minute.
@@ -21,8 +21,13 @@ const ENDPOINT_TIMEOUT: u64 = 120;
 const OUTSIDE_NOTE: &str = "etcdha does not change kubeconfigs on other machines, nor a network \
                             plugin's own setting of the apiserver's address.";
 
-const JOIN_NOTE: &str = "From now on a plain kubeadm join needs the front end on that host. Add nodes \
-                         with apply, or run etcdha frontend install for them first.";
+fn join_note() -> String {
+    format!(
+        "From now on a plain kubeadm join needs the front end on that host. Add nodes with \
+         apply, or run {} for them first.",
+        FrontEndRequest::INSTALL
+    )
+}
 
 pub fn plan(spec: &ClusterSpec, facts: &ClusterNodes) -> Plan {
     let endpoint = shared_endpoint(spec);
@@ -68,8 +73,7 @@ pub fn plan(spec: &ClusterSpec, facts: &ClusterNodes) -> Plan {
     };
     if is_moving {
         plan.add_detail(OUTSIDE_NOTE);
-        plan.notes
-            .extend(spec.frontend.vip.map(|_| JOIN_NOTE.to_owned()));
+        plan.notes.extend(spec.frontend.vip.map(|_| join_note()));
     }
     plan
 }
@@ -121,27 +125,13 @@ pub fn redirect_kubelet(
     let other = others.min_by_key(|master| master.member.name != facts.source)?;
     let [own, other] = [node, other]
         .map(|master| ApiserverUrl::https(Host::Ip(master.member.address), spec.apiserver.port));
-    let switch = |ready: &ApiserverUrl, from: &ApiserverUrl, to: &ApiserverUrl| {
-        let api = ApiClient {
-            url: ready.clone(),
-            ..facts.api.clone()
-        };
-        let step = SetServer {
-            path: KUBELET_CONF.into(),
-            from: from.clone(),
-            to: to.clone(),
-            kubelet: Some(Kubelet {
-                node: node.node_name().to_owned(),
-                api,
-            }),
-        };
-        let wait = wait(facts, node, ready.clone(), ENDPOINT_TIMEOUT);
-        [wait.action, Action::SetServer(Box::new(step))]
-    };
     Some(KubeletRedirect {
         node: name.clone(),
-        before: switch(&other, &usual, &other),
-        after: switch(&own, &other, &usual),
+        node_name: node.node_name().to_owned(),
+        admin: facts.source.clone(),
+        usual,
+        own,
+        other,
     })
 }
 

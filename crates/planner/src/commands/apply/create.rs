@@ -8,7 +8,7 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::{BareHosts, ClusterNodes, EtcdHost, NodeFacts};
 use etcdha_manifest::bootstrap::joining_pod;
 use etcdha_manifest::{ClusterState, render};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, Topology};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, Topology, advice};
 use etcdha_plan::{Action, AddLearner, FirstMember, JoinTarget, Promote, Step};
 
 use super::external_etcd;
@@ -16,7 +16,7 @@ use crate::Planning;
 use crate::credentials::ADMIN_CONF;
 use crate::guards::known::{not_collected, require_present};
 use crate::member_files::{DEFAULT_TOKEN, pod_config};
-use crate::request::NodesRequest;
+use crate::request::{Backup, NodesRequest, Query, WorkflowRequest};
 
 /// Checks the hosts. `nodes` are given apart, because the cluster that they will form is only
 /// described after this check.
@@ -59,8 +59,12 @@ pub fn check_etcd(
 
 pub fn has_cluster(name: &NodeName, found: &str) -> Refusal {
     let what = format!("no master has {ADMIN_CONF}, but {name} {found}");
-    let fix = "to keep that cluster, correct the cluster file or run etcdha restore; to start a new \
-               one, run etcdha reset, and move any other files out of etcd's data directory";
+    let fix = advice!(
+        "to keep that cluster, correct the cluster file or run {}; to start a new one, run {}, \
+         and move any other files out of etcd's data directory",
+        WorkflowRequest::restore(Backup::by_default(), &[]),
+        WorkflowRequest::Reset
+    );
     Refusal::new(RefusalId::ClusterExists, what, fix)
 }
 
@@ -88,7 +92,7 @@ pub fn first_member(
 }
 
 pub(super) fn unrenderable(error: impl std::fmt::Display) -> Refusal {
-    let fix = "correct the cluster file: etcdha lint";
+    let fix = advice!("correct the cluster file: {}", Query::Lint);
     Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
 }
 

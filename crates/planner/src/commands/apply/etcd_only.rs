@@ -4,7 +4,10 @@
 
 use etcdha_inventory::host_check::{Finding, Rule};
 use etcdha_inventory::nodes::EtcdHost;
-use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, RefusalId, Severity};
+use etcdha_model::request::{Backup, Query, SetupRequest, WorkflowRequest};
+use etcdha_model::{
+    ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, RefusalId, Severity, advice,
+};
 use etcdha_plan::{Action, Receipt};
 
 use super::{external_etcd, hosts};
@@ -27,7 +30,7 @@ pub fn is_creation_due(
             "{} can't be reached by ssh, and may have a cluster",
             member.name
         );
-        let fix = "etcdha node check says why";
+        let fix = advice!("{} says why", Query::CheckNodes);
         return Err(Refusal::new(RefusalId::HostRootMissing, what, fix));
     }
     let used = external_etcd::used_host(spec, hosts)?;
@@ -36,9 +39,10 @@ pub fn is_creation_due(
     if let Some(host) = hosts.iter().find(|host| host.has_data && !is_started(host)) {
         let name = &host.member.name;
         let what = format!("{name} has files in {}", spec.data_dir(name).display());
-        let fix = format!(
-            "for an etcd that runs there, write the cluster file with etcdha discover; to start a \
-             new one, stop any etcd on {name}, and move those files away"
+        let fix = advice!(
+            "for an etcd that runs there, write the cluster file with {}; to start a new one, \
+             stop any etcd on {name}, and move those files away",
+            SetupRequest::Discover
         );
         return Err(Refusal::new(RefusalId::ClusterExists, what, fix));
     }
@@ -50,11 +54,12 @@ pub fn is_creation_due(
         host.member.name
     );
     let service = &spec.etcd.service;
-    let fix = format!(
-        "to get the data back: etcdha restore; to start an empty cluster, stop etcd and remove {} and \
-         {} on each host",
-        service.unit.display(),
-        service.environment_file.display()
+    let fix = advice!(
+        "to get the data back: {}; to start an empty cluster, stop etcd and remove {} and {} on \
+         each host",
+        WorkflowRequest::restore(Backup::by_default(), &[]),
+        service.unit.display().to_string(),
+        service.environment_file.display().to_string()
     );
     Err(Refusal::new(RefusalId::ClusterExists, what, fix))
 }
@@ -82,8 +87,11 @@ pub fn ensure_first_use(holder: Option<&NodeName>, is_ca_pending: bool) -> Resul
         "the cluster file names a CA on {holder}, but no host has that CA or any data; if the hosts \
          were reinstalled, a new cluster would be empty, and would reject the old clients"
     );
-    let fix = "to get the cluster back: etcdha restore BACKUP --identity FILE; to start an empty one \
-               with a new CA, delete pki.ca from the cluster file";
+    let fix = advice!(
+        "to get the cluster back: {}; to start an empty one with a new CA, delete pki.ca from \
+         the cluster file",
+        WorkflowRequest::restore(Backup::with_files(), &[])
+    );
     Err(Refusal::new(RefusalId::ClusterExists, what, fix))
 }
 

@@ -10,7 +10,7 @@ use super::preflight::check_programs;
 use super::still_used::{self, Servers};
 use crate::Planning;
 use crate::guards::known::{not_collected, require_nodes, require_present};
-use crate::request::NodesRequest;
+use crate::request::{NodesRequest, SnapshotRequest};
 
 /// Returns the first refusal of `apply` that applies, or else warnings for the plan.
 ///
@@ -182,9 +182,9 @@ fn last_schedule_warning(facts: &ClusterNodes, checks: &NodeChecks) -> Option<St
     let names: Vec<_> = saving.iter().map(ToString::to_string).collect();
     (are_leaving && !names.is_empty()).then(|| {
         format!(
-            "Only {} saves scheduled snapshots. Give the members that stay a schedule with etcdha \
-             snapshot schedule install.",
-            names.join(", ")
+            "Only {} saves scheduled snapshots. Give the members that stay a schedule with {}.",
+            names.join(", "),
+            SnapshotRequest::InstallSchedule { is_declared: true }
         )
     })
 }

@@ -8,9 +8,12 @@ use etcdha_inventory::kubernetes::ListedNode;
 use etcdha_inventory::matching::{endpoint_owner, is_node_of};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts, is_node};
 use etcdha_manifest::kubeadm::kube_proxy::{CONFIG_KEY, uses_ipvs};
+use etcdha_model::request::{
+    CertificateRequest, FrontEndRequest, Query, SnapshotRequest, WorkflowRequest,
+};
 use etcdha_model::{
     ClusterSpec, Endpoint, KubernetesVersion, MemberSpec, OutsideProxy, Refusal, RefusalId, Role,
-    some_of,
+    advice, some_of,
 };
 
 use super::endpoint::shared_endpoint;
@@ -41,9 +44,10 @@ pub fn ensure_nodes_trust_backup(facts: &ClusterNodes) -> Result<(), Refusal> {
         "the backup has another Kubernetes CA than {name}: it is from before the CA was replaced, or \
          one of the two is from another cluster"
     );
-    let fix = format!(
-        "name a later backup, which etcdha snapshot list shows; if {name} is no node of this \
-         cluster, take it out of the cluster file"
+    let fix = advice!(
+        "name a later backup, which {} shows; if {name} is no node of this cluster, take it out \
+         of the cluster file",
+        SnapshotRequest::List(None)
     );
     Err(Refusal::new(RefusalId::HostOfOtherCluster, what, fix))
 }
@@ -69,7 +73,7 @@ pub fn check(
         |member: &&MemberSpec| is_node(member) && !member.is_worker() && !has_node(member);
     if let Some(member) = skipped.iter().find(is_new_master) {
         let what = format!("{} is to join, and can't be reached by ssh", member.name);
-        let fix = "etcdha node check says why";
+        let fix = advice!("{} says why", Query::CheckNodes);
         return Err(Refusal::new(RefusalId::HostRootMissing, what, fix));
     }
     let mut undeclared = facts.other_nodes.clone();
@@ -90,11 +94,12 @@ pub fn check(
     let nodes = facts.nodes.iter();
     let outdated = nodes.filter(|node| node.ca == Some(CaCopy::Outdated));
     let outdated = some_of(outdated.map(|node| node.member.name.as_str()));
+    let update = format!(" To update it, run: {}", CertificateRequest::RENEW_CA);
     let notes = [
         (
             "These nodes have an older copy of the Kubernetes CA",
             outdated,
-            " To update it, run: etcdha certs renew-ca",
+            update.as_str(),
         ),
         ("Not in the cluster file, and left alone", undeclared, ""),
         (
@@ -178,8 +183,11 @@ fn check_endpoint(spec: &ClusterSpec, facts: &ClusterNodes) -> Result<(), Refusa
         return Ok(());
     };
     let what = format!("the cluster's endpoint is {live}, and the cluster file does not say so");
-    let fix = "set apiserver.controlPlaneEndpoint to that; to give the cluster another one, set \
-               that and run etcdha config upload first";
+    let fix = advice!(
+        "set apiserver.controlPlaneEndpoint to that; to give the cluster another one, set that \
+         and run {} first",
+        WorkflowRequest::UploadConfig
+    );
     Err(Refusal::new(RefusalId::EndpointDiffers, what, fix))
 }
 
@@ -192,9 +200,10 @@ fn check_virtual_addresses(spec: &ClusterSpec, facts: &ClusterNodes) -> Result<(
             let name = &node.member.name;
             let what =
                 format!("{name} has a front end at {vip}, and the cluster file does not say so");
-            let fix = format!(
-                "set frontend.vip: {vip}; to change or drop it, run etcdha frontend install \
-                 or etcdha frontend remove first"
+            let fix = advice!(
+                "set frontend.vip: {vip}; to change or drop it, run {} or {} first",
+                FrontEndRequest::INSTALL,
+                FrontEndRequest::Remove
             );
             return Err(Refusal::new(RefusalId::EndpointDiffers, what, fix));
         }
@@ -217,7 +226,10 @@ fn check_masters_reachable(
     };
     let name = &master.name;
     let what = format!("{name} can't be reached by ssh, and needs a certificate for {endpoint}");
-    let fix = "etcdha node check says why; if it is gone for good, give it state: absent";
+    let fix = advice!(
+        "{} says why; if it is gone for good, give it state: absent",
+        Query::CheckNodes
+    );
     Err(Refusal::new(RefusalId::HostRootMissing, what, fix))
 }
 
@@ -233,15 +245,21 @@ fn check_node(facts: &ClusterNodes, node: &NodeFacts) -> Result<(), Refusal> {
         let what = "has manifests of a control plane, but no kubelet.conf";
         (
             what,
-            format!("put kubelet.conf back with etcdha restore --files-only, or {reset}"),
+            advice!(
+                "put kubelet.conf back with {}, or {reset}",
+                WorkflowRequest::RestoreFiles(None)
+            ),
         )
     } else if node.member.is_worker() && (has_manifest || node.is_marked()) {
         let fix = format!("take roles: [worker] out of its entry, or {reset}");
-        ("is a master, and the cluster file calls it a worker", fix)
+        (
+            "is a master, and the cluster file calls it a worker",
+            fix.into(),
+        )
     } else if node.is_marked() && node.manifests.contains(&false) {
-        let fix = "put it back: etcdha restore --files-only";
+        let fix = advice!("put it back: {}", WorkflowRequest::RestoreFiles(None));
         let what = "is a master, but a manifest of its control plane is missing";
-        (what, fix.to_owned())
+        (what, fix)
     } else {
         return Ok(());
     };

@@ -3,10 +3,11 @@
 use etcdha_inventory::etcd::Rejection;
 use etcdha_inventory::matching::node_of_member;
 use etcdha_inventory::{Fact, Inventory, MANIFEST_DIR};
-use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId, advice};
 
 use crate::guards::health::rejected_by;
 use crate::guards::known::{require, require_host, require_present};
+use crate::request::Request;
 
 /// A wrong address in the file must not wipe a node of another cluster.
 ///
@@ -38,7 +39,10 @@ pub fn ensure_all_members(
         "some of etcd's members would be reset, and {} would not",
         other.name
     );
-    let fix = "name all of them or none, or run etcdha member remove first";
+    let fix = advice!(
+        "name all of them or none, or run {} first",
+        Request::remove("NAME")
+    );
     Err(Refusal::new(RefusalId::EtcdPartlyReset, what, fix))
 }
 

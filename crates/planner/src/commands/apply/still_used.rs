@@ -2,7 +2,10 @@
 
 use etcdha_inventory::nodes::{Balancer, ClusterNodes, NodeChecks, NodeFacts, Resolved};
 use etcdha_manifest::kubeadm::kube_proxy::alias_of;
-use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, NodeName, Refusal, RefusalId, some_of};
+use etcdha_model::request::WorkflowRequest;
+use etcdha_model::{
+    ClusterSpec, Endpoint, MemberSpec, NodeName, Refusal, RefusalId, advice, some_of,
+};
 
 use super::endpoint::shared_endpoint;
 
@@ -130,7 +133,10 @@ pub(super) fn ensure_not_endpoint(
         let server = &way.server;
         let what =
             format!("{node} uses {server}, which leads only to {name}, and would lose the API");
-        let fix = "give the cluster an endpoint first: etcdha apply";
+        let fix = advice!(
+            "give the cluster an endpoint first: {}",
+            WorkflowRequest::Apply
+        );
         return Err(Refusal::new(RefusalId::EndpointInUse, what, fix));
     }
     let endpoint = shared_endpoint(spec).map(|endpoint| endpoint.host.bare());
@@ -138,9 +144,10 @@ pub(super) fn ensure_not_endpoint(
     if fallback == Some(master.address) && !facts.other_nodes.is_empty() {
         let nodes = some_of(facts.other_nodes.iter().map(|node| node.name.as_str()));
         let what = format!("apply has not reached {nodes}, which may still use {name}");
-        let fix = format!(
-            "make {nodes} reachable by ssh or give it state: absent, and run etcdha apply while \
-             {name} is still present"
+        let fix = advice!(
+            "make {nodes} reachable by ssh or give it state: absent, and run {} while {name} is \
+             still present",
+            WorkflowRequest::Apply
         );
         return Err(Refusal::new(RefusalId::EndpointInUse, what, fix));
     }

@@ -216,8 +216,8 @@ fn what_a_killed_run_has_left_is_finished() {
 fn a_redirected_kubelet_returns_even_after_a_killed_run() {
     let redirect = |facts: &ClusterNodes| {
         let found = clients::redirect_kubelet(&spec(), facts, &facts.nodes[0])?;
-        let actions = found.before.iter().chain(&found.after);
-        Some(Vec::from_iter(actions.map(ToString::to_string)).join("\n"))
+        let actions = crate::rolling::restart::redirection_actions(&found).concat();
+        Some(Vec::from_iter(actions.iter().map(ToString::to_string)).join("\n"))
     };
     insta::assert_snapshot!(redirect(&stock()).unwrap(), @r"
     wait for 10.0.0.12:6443 (≤ 2m)

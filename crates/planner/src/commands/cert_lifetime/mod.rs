@@ -18,10 +18,11 @@ mod tests;
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::certificate_files::CertificateUse;
-use etcdha_model::{ClusterSpec, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, Refusal, RefusalId, advice};
 
 use crate::Options;
 use crate::guards::known::{not_collected, require_present};
+use crate::request::CertificateRequest;
 
 pub use preflight::ensure_usable;
 
@@ -81,19 +82,17 @@ impl From<Stop> for Refusal {
 pub fn ensure_intact(request: &Renewal<'_>) -> Result<(), Refusal> {
     let found = request.found;
     if let Some((name, refusal)) = found.unreached.first() {
-        let mut refusal = refusal.clone();
-        refusal.fix += &format!(
-            "; if it is lost: {}",
+        return Err(refusal.or_else(advice!(
+            "if it is lost: {}",
             request.options.continue_without(name)
-        );
-        return Err(refusal);
+        )));
     }
     let mut nodes = request.spec.all_but_workers();
     match nodes.find_map(|node| found.expired(&node.name).next()) {
         Some(file) => Err(Refusal::new(
             RefusalId::CertificatesExpired,
             format!("{} has expired", file.shown.display()),
-            "first: etcdha certs renew --all",
+            advice!("first: {}", CertificateRequest::RENEW_ALL),
         )),
         None => Ok(()),
     }

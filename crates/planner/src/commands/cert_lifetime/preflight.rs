@@ -1,7 +1,8 @@
 //! Refuses certificates and hosts with which no renewal can be planned.
 
 use etcdha_inventory::certificate_files::{BACKDATE, CertificateFile, CertificateUse};
-use etcdha_model::{NodeName, Refusal, RefusalId};
+use etcdha_model::request::{CertificateRequest, Query};
+use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 use jiff::{SignedDuration, Timestamp};
 
 /// # Errors
@@ -30,15 +31,20 @@ fn ensure_clock(name: &NodeName, ahead: Option<SignedDuration>) -> Result<(), Re
          certificates look invalid",
         ahead.abs()
     );
-    let fix = "correct the wrong clock, then: etcdha certs check";
+    let fix = advice!(
+        "correct the wrong clock, then: {}",
+        Query::CheckCertificates
+    );
     Err(Refusal::new(RefusalId::ClockSkew, what, fix))
 }
 
 fn ensure_readable(file: &CertificateFile, now: Timestamp) -> Result<(), Refusal> {
     let path = file.shown.display();
     if let Some(why) = &file.damage {
-        let fix =
-            "restore it, or reissue it: etcdha certs renew for etcd's, kubeadm for the others";
+        let fix = advice!(
+            "restore it, or reissue it: {} for etcd's, kubeadm for the others",
+            CertificateRequest::RENEW
+        );
         return Err(Refusal::new(
             RefusalId::CertificateUnreadable,
             format!("{path}: {why}"),

@@ -7,7 +7,7 @@ use etcdha_inventory::certificate_files::{
     APISERVER, BACKDATE, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER, YEAR, kubernetes_dir,
     renewed_lifetime,
 };
-use etcdha_model::{NodeName, Refusal, RefusalId};
+use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_plan::{Action, KUBELET_CONF, Plan, SetClusterInfoCa, Step};
@@ -17,6 +17,7 @@ use super::draft::{Draft, Successors, date};
 use super::returned::successor_from_issuer;
 use super::{Renewal, Stop, ensure_intact};
 use crate::guards::rotation::ensure_no_rotation;
+use crate::request::{CertificateRequest, SetupRequest};
 
 const RENEW_CA: &str = "renew the CA";
 
@@ -290,16 +291,18 @@ impl Draft<'_> {
         }
         for ca in &limiting {
             self.except(format!(
-                "Certificates that already last as long as their CA {}, until {}, are not renewed. \
-                 First run: etcdha certs renew-ca",
+                "Certificates that already last as long as their CA {}, until {}, are not \
+                 renewed. First run: {}",
                 ca.subject.text,
-                date(ca.not_after)
+                date(ca.not_after),
+                CertificateRequest::RENEW_CA
             ));
         }
         if limiting.is_empty() && issuers.iter().any(|ca| ca.not_after < now + YEAR) {
-            self.note(
-                "A CA ends within a year, and no certificate lasts longer: etcdha certs renew-ca",
-            );
+            self.note(format!(
+                "A CA ends within a year, and no certificate lasts longer: {}",
+                CertificateRequest::RENEW_CA
+            ));
         }
         skipped.iter().try_for_each(|leaf| self.skip(leaf))
     }
@@ -318,9 +321,13 @@ impl Draft<'_> {
         }
         let what = [&[what][..], &self.observed.key_errors].concat().join("\n");
         let fix = if old.is_ca() {
-            "put that key beside its certificate on a master, or have the issuer renew it"
+            "put that key beside its certificate on a master, or have the issuer renew it".into()
         } else {
-            "put that key beside its certificate on a master, or make requests for the issuer: etcdha certs csr --all"
+            advice!(
+                "put that key beside its certificate on a master, or make requests for the \
+                 issuer: {}",
+                SetupRequest::RequestCertificates { all: true }
+            )
         };
         Err(Refusal::new(RefusalId::CaUnusable, what, fix))
     }

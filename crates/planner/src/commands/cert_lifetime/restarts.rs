@@ -4,13 +4,14 @@ use etcdha_inventory::certificate_files::{
     APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, KUBELET, SCHEDULER,
 };
 use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_model::{ApiserverUrl, Host, NodeName, Refusal, RefusalId};
+use etcdha_model::{ApiserverUrl, Host, NodeName, Refusal, RefusalId, advice};
 use etcdha_plan::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease};
 
 use super::Stop;
 use super::draft::Draft;
 use crate::credentials::{ADMIN_CONF, kubeconfigs};
 use crate::guards::next_start::ensure_restart_keeps_members;
+use crate::request::Request;
 use crate::rolling::{MemberEdit, RollingCluster};
 
 impl Draft<'_> {
@@ -105,9 +106,9 @@ impl Draft<'_> {
                 return Err(Refusal::new(
                     RefusalId::UnknownMember,
                     format!("{name} has an etcd that is not a member of the cluster"),
-                    format!(
-                        "if it is a former member, set its data aside: {}etcdha member remove {name}",
-                        self.request.options.abandon_first()
+                    advice!(
+                        "if it is a former member, set its data aside: {}",
+                        self.request.options.abandon_first(Request::remove(&name))
                     ),
                 ));
             }

@@ -17,7 +17,7 @@ use super::{Renewal, Stop, ensure_intact};
 use crate::guards::known::require_present;
 use crate::guards::rotation::ensure_no_rotation;
 use crate::member_files::pair_in;
-use crate::request::RotateOptions;
+use crate::request::{CertificateRequest, RotateOptions, SetupRequest};
 
 /// The next part of a rotation.
 #[derive(Debug)]
@@ -159,8 +159,9 @@ impl Planner<'_> {
         let left_behind = Vec::from_iter(left_behind).join(", ");
         if !left_behind.is_empty() {
             self.draft.note(format!(
-                "These files are not signed again, and stop working with the old CA: {left_behind}. \
-                 If a program uses one, replace it with etcdha certs sign."
+                "These files are not signed again, and stop working with the old CA: \
+                 {left_behind}. If a program uses one, replace it with {}.",
+                SetupRequest::SignRequest
             ));
         }
         Ok(is_for_peers)
@@ -315,7 +316,7 @@ impl Planner<'_> {
                 Refusal::new(
                     RefusalId::CertificateUnreadable,
                     format!("{} has no certificate to probe {url} with", member.name),
-                    "etcdha certs gen --on hosts",
+                    CertificateRequest::ISSUE_MISSING,
                 )
             })?;
             let mut chain = self.successor(&chain)?;

@@ -1,7 +1,8 @@
 //! Finds the CA that `certs rotate-ca` replaces: the one for everything, or one of two separate ones.
 
 use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles};
-use etcdha_model::{ClusterSpec, Refusal, RefusalId};
+use etcdha_model::request::CertificateRequest;
+use etcdha_model::{ClusterSpec, Refusal, RefusalId, advice};
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 
 /// Returns the CA of the members' certificates, followed by its leaves. If peers have a CA of their
@@ -40,7 +41,7 @@ pub fn with_leaves(
             "etcd's CA can't be rotated: {} is an intermediate CA, which only its issuer can replace",
             old.subject.text
         );
-        let fix = "have it revoked and get a new one, name that under pki.ca, then: etcdha certs renew";
+        let fix = advice!("have it revoked and get a new one, name that under pki.ca, then: {}", CertificateRequest::RENEW);
         Refusal::new(RefusalId::CaUnusable, what, fix)
     })?;
     if for_peers && count_signed(&others, old) > 0 {
@@ -75,6 +76,6 @@ pub fn unusable(why: &str) -> Refusal {
     Refusal::new(
         RefusalId::CaUnusable,
         format!("etcd's CA can't be rotated: {why}"),
-        "if it only expires: etcdha certs renew-ca",
+        advice!("if it only expires: {}", CertificateRequest::RENEW_CA),
     )
 }

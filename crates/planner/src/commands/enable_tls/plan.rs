@@ -5,11 +5,12 @@ use etcdha_manifest::etcd_edit::pod_with;
 use etcdha_manifest::etcd_tls::{Changes, Round};
 use etcdha_manifest::member_lists::with_scalar;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, Refusal, RefusalId, Scheme};
+use etcdha_model::{ClusterSpec, Refusal, RefusalId, Scheme, advice};
 use etcdha_plan::{Action, Plan, Step, Target, UpdateMember, WaitPublished, WaitTls, WriteFile};
 
 use super::{Facts, TlsMember};
 use crate::member_files::{chown_files, pod_config};
+use crate::request::{RepointRequest, Request, WorkflowRequest};
 use crate::rolling::{ApiPause, Restart, Rolling};
 
 const GATEWAY_NOTE: &str = "Clients that send a password over HTTP, such as Patroni and APISIX, need \
@@ -49,11 +50,10 @@ pub fn plan(facts: &Facts, close_plain: bool, mut plan: Plan) -> Result<Plan, Re
             .push(Step::new(Target::Operator, Action::WriteFile(file)));
     }
     if close_plain && !serves_both {
-        plan.notes.push(
-            "Clients lose etcd until you move them to https; for apiservers: etcdha etcd \
-             repoint"
-                .to_owned(),
-        );
+        plan.notes.push(format!(
+            "Clients lose etcd until you move them to https; for apiservers: {}",
+            RepointRequest::default()
+        ));
     }
     plan.command = "certs enable-tls".into();
     plan.notes
@@ -86,7 +86,7 @@ fn ensure_members_work(facts: &Facts) -> Result<(), Refusal> {
     let cluster = &facts.cluster;
     if cluster.is_full {
         let what = "the alarm NOSPACE is raised";
-        let fix = "etcdha etcd defrag --nospace";
+        let fix = Request::EndNospace;
         return Err(Refusal::new(RefusalId::AlarmRaised, what, fix));
     }
     // The rounds are planned from what each port answers, so a member that is down would be put
@@ -109,7 +109,11 @@ fn ensure_no_apiserver_is_cut_off(facts: &Facts, close_plain: bool) -> Result<()
         return Err(Refusal::new(
             RefusalId::AddressInUse,
             format!("the apiserver of {node} reaches etcd without TLS"),
-            "first: etcdha certs enable-tls, then etcdha etcd repoint",
+            advice!(
+                "first: {}, then {}",
+                WorkflowRequest::EnableTls { close_plain: false },
+                RepointRequest::default()
+            ),
         ));
     }
     Ok(())

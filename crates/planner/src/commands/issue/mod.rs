@@ -18,7 +18,7 @@ use crate::issuing::{
     LeafDestination, assign_peer_ca, ca_fallback_note, chain_would_drop, leaf_issue, names_of,
 };
 use crate::member_files::chown_unreadable_files;
-use crate::request::{Existing, IssueRequest};
+use crate::request::{Existing, IssueRequest, SetupRequest};
 
 /// Plans what is missing, or refuses.
 ///
@@ -223,7 +223,10 @@ fn missing_notes(request: &Planning<IssueRequest>, facts: &Issuance) -> Vec<Stri
     let nodes = facts.nodes.iter().filter(|node| has_none(request, node));
     let note = |node: &NodeCerts| {
         let node = &node.name;
-        format!("{node} has none of these certificates: etcdha certs gen issues them.")
+        format!(
+            "{node} has none of these certificates: {} issues them.",
+            SetupRequest::ISSUE
+        )
     };
     nodes.map(note).collect()
 }

@@ -1,6 +1,7 @@
 //! The newest backup, with which the result of a recovery is compared.
 
-use etcdha_model::{NodeName, SnapshotLocation, shell_word};
+use etcdha_model::request::{self, WorkflowRequest};
+use etcdha_model::{Fix, NodeName, SnapshotLocation};
 use jiff::Timestamp;
 
 /// A snapshot of the cluster, with the segments that continue it.
@@ -26,16 +27,19 @@ impl Backup {
     }
 
     /// How to restore it.
-    pub fn advice(&self) -> String {
+    pub fn advice(&self) -> Fix {
         let host = self.on.as_ref().map(|name| format!("{name}:"));
         let location = format!("{}{}", host.unwrap_or_default(), self.snapshot);
-        let mut command = format!("etcdha restore {}", shell_word(location));
-        if self.is_continued {
-            command += &format!(" --at {}", self.revision);
-        }
-        if self.is_encrypted {
-            command += " --identity FILE";
-        }
-        command
+        let backup = request::Backup {
+            location: Some(location),
+            needs_identity: self.is_encrypted,
+        };
+        let revision = self.revision.to_string();
+        let flags: &[&str] = if self.is_continued {
+            &["--at", &revision]
+        } else {
+            &[]
+        };
+        WorkflowRequest::restore(backup, flags).into()
     }
 }

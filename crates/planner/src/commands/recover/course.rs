@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use etcdha_inventory::recovering::{RecoveryObservation, Survivor};
-use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, advice};
 
 use super::earlier::EarlierRecovery;
 use super::guards::{check, ensure_not_rejected, left_out, nothing_left};
 use super::{Backup, COMMAND};
 use crate::commands::restore::cluster::PlannedRestore;
+use crate::request::WorkflowRequest;
 
 /// A snapshot built from the data on the disks.
 #[derive(Debug)]
@@ -115,7 +116,10 @@ impl Rescued {
             return Err(Refusal::new(
                 RefusalId::ChangedMeanwhile,
                 format!("{file} is not the file that the earlier run saved"),
-                "put that file back; or run etcdha undo, move this one away and recover again",
+                advice!(
+                    "put that file back; or run {}, move this one away and recover again",
+                    WorkflowRequest::Undo
+                ),
             ));
         }
         restore.plan.command = COMMAND.into();

@@ -5,11 +5,12 @@ use std::path::Path;
 
 use etcdha_formats::datadir::wal::{Effect, Fragment, LogEnd};
 use etcdha_inventory::recovering::{Disk, RecoveryObservation};
-use etcdha_model::{ClusterId, NodeName, Refusal, RefusalId, bytes};
+use etcdha_model::{ClusterId, NodeName, Refusal, RefusalId, advice, bytes};
 
 use super::Backup;
 use super::history::fragments;
 use crate::findings::v2_keys;
+use crate::request::{Query, WorkflowRequest};
 
 /// Checks that every running member can be asked. One that rejects this client may have a quorum,
 /// and its log does not grow while nobody writes. It could not be verified after a restore, either.
@@ -31,7 +32,10 @@ pub(super) fn check(observation: &RecoveryObservation) -> Result<(), Refusal> {
         ensure_no_lone_member(&Vec::from_iter(
             survivors.map(|it| (&it.node, it.members.clone())),
         ))?;
-        let fix = "replace the members that are down: etcdha member replace";
+        let fix = advice!(
+            "replace the members that are down: {}",
+            WorkflowRequest::ReplaceMember("NAME".into())
+        );
         return Err(Refusal::new(
             RefusalId::QuorumLives,
             "a majority of the members works: nothing is lost",
@@ -42,7 +46,10 @@ pub(super) fn check(observation: &RecoveryObservation) -> Result<(), Refusal> {
         let what = format!(
             "the log of {node} grows, so there is a leader, but its etcd can't be queried: {why}"
         );
-        let fix = "name the files that it accepts: --cacert, --cert, --key; then etcdha status";
+        let fix = advice!(
+            "name the files that it accepts: --cacert, --cert, --key; then {}",
+            Query::Status
+        );
         return Err(Refusal::new(RefusalId::QuorumUnknown, what, fix));
     }
     Ok(())
@@ -159,8 +166,11 @@ pub fn nothing_left(why: &[String], backup: Option<&Backup>) -> Refusal {
         );
     }
     let fix = match backup {
-        Some(backup) => format!("restore {}: {}", backup.describe(), backup.advice()),
-        None => "restore the newest snapshot: etcdha restore FILE".to_owned(),
+        Some(backup) => advice!("restore {}: {}", backup.describe(), backup.advice()),
+        None => advice!(
+            "restore the newest snapshot: {}",
+            WorkflowRequest::restore(crate::request::Backup::in_file("FILE"), &[])
+        ),
     };
     Refusal::new(RefusalId::NothingLeft, what, fix)
 }
@@ -213,7 +223,7 @@ pub fn ensure_log_is_unchanged(
         return Ok(());
     }
     let what = format!("the log of {node} grew while it was copied");
-    let fix = "the quorum may be back: etcdha status";
+    let fix = advice!("the quorum may be back: {}", Query::Status);
     Err(Refusal::new(RefusalId::QuorumUnknown, what, fix))
 }
 

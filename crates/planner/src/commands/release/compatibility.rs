@@ -4,9 +4,10 @@ use etcdha_inventory::tls_files::{FlawedFile, TlsFlaw, flags_in_use};
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::{ReleaseChange, changes_for_release};
-use etcdha_model::{EtcdVersion, NodeName, Refusal, RefusalId};
+use etcdha_model::{EtcdVersion, NodeName, Refusal, RefusalId, advice};
 
 use crate::guards::known::{not_collected, require_present};
+use crate::request::{Query, Request};
 use crate::rolling::RollingCluster;
 
 /// Returns the edits of a member's flags, variables or configuration file for the release `to`.
@@ -25,8 +26,11 @@ pub(super) fn flag_changes(
         Refusal::new(
             RefusalId::FlagUnsupported,
             format!("{name}: {why}"),
-            "correct it or switch it off, in etcd.extraArgs or in the members' files; then: etcdha \
-             member restart --settings",
+            advice!(
+                "correct it or switch it off, in etcd.extraArgs or in the members' files; then: \
+                 {}",
+                Request::APPLY_SETTINGS
+            ),
         )
     })
 }
@@ -83,7 +87,12 @@ fn is_rejected(flaw: TlsFlaw, change: ReleaseChange<'_>) -> bool {
 
 fn refusal(name: &NodeName, file: &FlawedFile, to: &EtcdVersion) -> Refusal {
     let path = file.path.display().to_string();
-    let replace = || "replace the certificate; etcdha certs check says how".to_owned();
+    let replace = || {
+        advice!(
+            "replace the certificate; {} says how",
+            Query::CheckCertificates
+        )
+    };
     let (found, effect, fix) = match file.flaw {
         TlsFlaw::RevocationList(flaw) => (
             flaw.to_string(),
@@ -91,7 +100,8 @@ fn refusal(name: &NodeName, file: &FlawedFile, to: &EtcdVersion) -> Refusal {
             format!(
                 "{}; do that for every member, which needs no restart",
                 flaw.fix(&path)
-            ),
+            )
+            .into(),
         ),
         TlsFlaw::NegativeSerial => (
             "has a negative serial number".to_owned(),

@@ -9,7 +9,7 @@ use etcdha_manifest::etcd_release::image_of;
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{EtcdVersion, NodeName, Refusal, RefusalId, Topology};
+use etcdha_model::{EtcdVersion, NodeName, Refusal, RefusalId, Topology, advice};
 use etcdha_plan::UpdateKubeadmConfig;
 
 use crate::ReleaseRequest;
@@ -165,9 +165,12 @@ pub(super) fn source(
             Refusal::new(
                 RefusalId::ImageMissing,
                 what,
-                format!(
-                    "name it: etcdha etcd {} --to {to} --image IMAGE",
-                    request.command()
+                advice!(
+                    "name it: {}",
+                    ReleaseRequest {
+                        image: Some("IMAGE".to_owned()),
+                        ..request.clone()
+                    }
                 ),
             )
         });
@@ -188,10 +191,12 @@ pub(super) fn source(
             let found = found.map_or("no program called etcd".to_owned(), |release| {
                 format!("etcd {release}")
             });
-            let fix = format!(
-                "put it on every host beside the old one, and name it: etcdha etcd {} --to {to} \
-                 --etcd-binary /opt/etcd-{to}/etcd",
-                request.command()
+            let fix = advice!(
+                "put it on every host beside the old one, and name it: {}",
+                ReleaseRequest {
+                    binary: Some(format!("/opt/etcd-{to}/etcd")),
+                    ..request.clone()
+                }
             );
             Err(Refusal::new(
                 RefusalId::ReleaseDiffers,

@@ -11,7 +11,7 @@ use super::facts::Facts;
 use super::{compatibility, declare, preflight};
 use crate::ReleaseRequest;
 use crate::commands::restart::describe;
-use crate::guards::releases::END_DOWNGRADE;
+use crate::guards::releases::end_downgrade_advice;
 use crate::rolling::{Member, MemberEdit, MemberHost, RollingCluster};
 
 /// The highest default of `--snapshot-count`, that of 3.4 and 3.5.
@@ -50,7 +50,7 @@ pub(super) fn plan(
         return Err(Refusal::new(
             RefusalId::VersionMismatch,
             what,
-            END_DOWNGRADE,
+            end_downgrade_advice(),
         ));
     }
     // A downgrade after a failed start needs neither a raft snapshot nor another cluster version.
@@ -191,7 +191,8 @@ fn point_of_no_return(last: &Member, to: &EtcdVersion) -> Option<String> {
         ""
     };
     Some(format!(
-        "The restart of {name} is the point of no return. Until then, `etcdha etcd downgrade --to \
-         {old}` only restarts members; afterwards {later}.{advice}"
+        "The restart of {name} is the point of no return. Until then, `{}` only restarts \
+         members; afterwards {later}.{advice}",
+        ReleaseRequest::downgrade(&old)
     ))
 }

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use etcdha_formats::datadir::schema::MemberJson;
 use etcdha_inventory::etcd::ClusterView;
 use etcdha_model::{
-    EtcdVersion, FaultScope, MemberId, NodeName, PROMOTION_REPAIR_RELEASE, Refusal, RefusalId,
+    EtcdVersion, FaultScope, Fix, MemberId, NodeName, PROMOTION_REPAIR_RELEASE, Refusal, RefusalId,
+    advice,
 };
 
 use crate::ReleaseRequest;
-use crate::guards::releases::{END_DOWNGRADE, pending_downgrade, releases};
+use crate::guards::releases::{end_downgrade_advice, pending_downgrade, releases};
+use crate::request::{Query, Request, WorkflowRequest};
 
 /// Checks that etcdha knows the target, and that it does not lose data.
 pub(super) fn check_target(to: &EtcdVersion) -> Result<(), Refusal> {
@@ -30,40 +32,40 @@ pub(super) fn check_target(to: &EtcdVersion) -> Result<(), Refusal> {
 pub(crate) fn check_releases(request: &ReleaseRequest, view: &ClusterView) -> Result<(), Refusal> {
     let to = &request.to;
     check_target(to)?;
-    let refuse = |what: String, fix: &str| Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
+    let refuse = |what: String, fix: Fix| Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
     let is_other =
         |target: &&str| target.parse().ok().as_ref().map(EtcdVersion::minor) != Some(to.minor());
     if let Some(target) = pending_downgrade(view).filter(is_other) {
         return refuse(
             format!("a downgrade to etcd {target} is enabled"),
-            END_DOWNGRADE,
+            end_downgrade_advice(),
         );
     }
     let running = releases(view);
     for release in &running {
-        let (command, next) = if release < to {
-            ("upgrade", release.minor().1 + 1)
+        let (is_downgrade, next) = if release < to {
+            (false, release.minor().1 + 1)
         } else {
-            ("downgrade", release.minor().1 - 1)
+            (true, release.minor().1 - 1)
         };
         if release.minor().1.abs_diff(to.minor().1) > 1 {
             let what = format!("etcd can't skip a minor release, as from {release} to {to}");
             return refuse(
                 what,
-                &format!("first: etcdha etcd {command} --to VERSION, with a late 3.{next}"),
+                advice!(
+                    "first: {}, with a late 3.{next}",
+                    WorkflowRequest::ChooseRelease { is_downgrade }
+                ),
             );
         }
     }
     // With members on both sides of the target, some go down.
     let goes_down = running.last().is_some_and(|newest| newest > to);
     match running.iter().rfind(|release| *release != to) {
-        Some(release) if goes_down != request.is_downgrade => {
-            let command = if goes_down { "downgrade" } else { "upgrade" };
-            refuse(
-                format!("members run etcd {release}"),
-                &format!("etcdha etcd {command} --to {to}"),
-            )
-        }
+        Some(release) if goes_down != request.is_downgrade => refuse(
+            format!("members run etcd {release}"),
+            ReleaseRequest::new(to, goes_down).into(),
+        ),
         _ => Ok(()),
     }
 }
@@ -80,7 +82,10 @@ pub(super) fn check_stored(
             return Err(Refusal::new(
                 RefusalId::StoredMembersDiffer,
                 what,
-                "run this again; etcdha status shows where its data is expected",
+                advice!(
+                    "run this again; {} shows where its data is expected",
+                    Query::Status
+                ),
             ));
         };
         let wrong = members
@@ -112,11 +117,13 @@ pub(super) fn check_stored(
                 .iter()
                 .all(|release| release.at_least(major, minor, patch))
             {
-                "a start of every member repairs that: etcdha member restart".to_owned()
+                advice!("a start of every member repairs that: {}", Request::RESTART)
             } else {
-                format!(
-                    "first: etcdha etcd upgrade --to VERSION, with {major}.{minor}.{patch} or a \
-                     later 3.5"
+                advice!(
+                    "first: {}, with {major}.{minor}.{patch} or a later 3.5",
+                    WorkflowRequest::ChooseRelease {
+                        is_downgrade: false
+                    }
                 )
             };
             return Err(Refusal::new(

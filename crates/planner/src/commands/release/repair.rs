@@ -6,9 +6,10 @@
 //! Invariant: only a member whose host is seen to run no etcd is touched.
 
 use crate::guards::health::ensure_user_is_accepted;
+use crate::request::{Query, WorkflowRequest};
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{HostFacts, Inventory};
-use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Refusal, RefusalId};
+use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Refusal, RefusalId, advice};
 use etcdha_plan::{Action, Plan, Step};
 
 use super::{compatibility, facts, plan::pull_image, preflight};
@@ -60,8 +61,11 @@ pub fn is_repair_due(
                 || (is_other && !has_quorum(inventory));
         } else if let Some(why) = releases.too_old() {
             let (major, minor) = needed;
-            let fix = format!(
-                "first bring it back: etcdha etcd upgrade --to VERSION, with a late {major}.{minor}"
+            let fix = advice!(
+                "first bring it back: {}, with a late {major}.{minor}",
+                WorkflowRequest::ChooseRelease {
+                    is_downgrade: false
+                }
             );
             return Err(Refusal::new(
                 RefusalId::VersionMismatch,
@@ -232,7 +236,10 @@ fn ensure_quorum_returns(
     let what = format!(
         "only {running} of {voters} voting members could run afterwards, which is no quorum"
     );
-    let fix = "repair the others first: etcdha status looks for the cause";
+    let fix = advice!(
+        "repair the others first: {} looks for the cause",
+        Query::Status
+    );
     Err(Refusal::new(RefusalId::NoQuorum, what, fix))
 }
 

@@ -12,7 +12,7 @@ use super::preflight::{name_of, quorum_status_after};
 use crate::Planning;
 use crate::kubeadm_config::update_endpoints;
 use crate::leadership::{move_leader_away, with_voters, working_voters};
-use crate::request::RemoveRequest;
+use crate::request::{RemoveRequest, Request};
 
 /// Plans a removal that has passed its checks. `repointing` takes the apiservers off the member.
 pub(super) fn plan(request: &Planning<RemoveRequest>, facts: &Facts, repointing: Plan) -> Plan {
@@ -171,7 +171,8 @@ fn follow_up_notes(request: &Planning<RemoveRequest>, facts: &Facts, name: &str)
     if let Host::Unreachable(why) = &facts.host {
         notes.push(format!("Its host is left as it is ({why})."));
         notes.push(format!(
-            "Once {name} is back, etcdha node clean {name} stops its etcd and sets manifest and data aside."
+            "Once {name} is back, {} stops its etcd and sets manifest and data aside.",
+            Request::clean(name)
         ));
     }
     if facts.listed.as_ref().is_some_and(MemberView::is_leftover) {

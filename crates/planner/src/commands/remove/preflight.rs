@@ -2,12 +2,12 @@
 
 use crate::guards::agreement::ensure_all_lists_can_spare;
 use etcdha_inventory::etcd::{MembershipChange, QuorumRisk, QuorumStatus};
-use etcdha_model::{Refusal, RefusalId};
+use etcdha_model::{Refusal, RefusalId, advice};
 
 use super::facts::{Facts, Host, find_by_data};
 use crate::Planning;
 use crate::guards::health::{at_risk_refusal, ensure_can_change, no_quorum, require_quorum};
-use crate::request::RemoveRequest;
+use crate::request::{RemoveRequest, Request, SnapshotRequest};
 
 /// The member's name for messages.
 pub(crate) fn name_of(request: &Planning<RemoveRequest>, facts: &Facts) -> String {
@@ -50,7 +50,10 @@ pub(super) fn check(request: &Planning<RemoveRequest>, facts: &Facts) -> Result<
         Err(QuorumRisk::NoQuorum) => Err(no_quorum(before)),
         Err(QuorumRisk::LastMember) => {
             let what = format!("{name} is the only voting member: its data is the cluster");
-            let fix = "save it first (etcdha snapshot save), then remove the whole cluster by hand";
+            let fix = advice!(
+                "save it first ({}), then remove the whole cluster by hand",
+                SnapshotRequest::Save("backups/".into())
+            );
             Err(Refusal::new(RefusalId::LastMember, what, fix))
         }
         Err(QuorumRisk::NoFaultTolerance | QuorumRisk::MembersAtRisk)
@@ -138,9 +141,9 @@ fn check_member_identity(request: &Planning<RemoveRequest>, facts: &Facts) -> Re
         other.info.id,
         urls.join(", ")
     );
-    let fix = format!(
-        "correct the address in the cluster file, or name the member by its id: etcdha member remove {}",
-        other.info.id
+    let fix = advice!(
+        "correct the address in the cluster file, or name the member by its id: {}",
+        Request::remove(&other.info.id)
     );
     Err(Refusal::new(RefusalId::MemberDiffers, what, fix))
 }
@@ -155,11 +158,14 @@ fn at_risk(name: &str, after: QuorumStatus, risk: QuorumRisk) -> Refusal {
     let (what, fix) = match risk {
         QuorumRisk::LosesQuorum => (
             format!("{left}: all writes would end"),
-            "bring back the members that do not work, or remove one of them first",
+            "bring back the members that do not work, or remove one of them first".into(),
         ),
         _ => (
             format!("{left}: the next failure would end all writes"),
-            "add another member first (etcdha member add), or --allow-quorum-risk",
+            advice!(
+                "add another member first ({}), or --allow-quorum-risk",
+                Request::add(Vec::new())
+            ),
         ),
     };
     Refusal::new(RefusalId::QuorumAtRisk, what, fix)

@@ -7,12 +7,12 @@ use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::matching::MatchBy;
 use etcdha_manifest::apiserver::{EtcdEndpoints, repoint};
 use etcdha_manifest::node_address::with_node_address;
-use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal, RefusalId};
+use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal, RefusalId, advice};
 use etcdha_pki::CertificateKind;
 
 use crate::Planning;
 use crate::member_files::{ca_in, pair_in};
-use crate::request::{RepointRequest, ServerSelection};
+use crate::request::{Query, RepointRequest, ServerSelection, WorkflowRequest};
 
 /// Returns the node's manifest, edited to use the requested etcd servers and the TLS `files`.
 ///
@@ -93,12 +93,19 @@ fn no_voters_refusal(spec: &ClusterSpec) -> Refusal {
         None => Refusal::new(
             id,
             "no member of the cluster file is a voting member of the running cluster",
-            "correct the addresses in the cluster file: etcdha member list shows the current ones",
+            advice!(
+                "correct the addresses in the cluster file: {} shows the current ones",
+                Query::ListMembers
+            ),
         ),
         Some(_) => {
             let topology = spec.topology.as_str();
             let what = format!("no {topology} member of the cluster file votes yet");
-            Refusal::new(id, what, "add them in the same plan: etcdha etcd move")
+            Refusal::new(
+                id,
+                what,
+                advice!("add them in the same plan: {}", WorkflowRequest::MoveEtcd),
+            )
         }
     }
 }

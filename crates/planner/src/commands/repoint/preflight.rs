@@ -2,10 +2,10 @@
 
 use etcdha_inventory::apiserver_manifest::{FileProblem, FoundManifest};
 use etcdha_inventory::repointing::{DesiredManifest, RepointedNode, Repointing, Serving};
-use etcdha_model::{ClusterId, Refusal, RefusalId};
+use etcdha_model::{ClusterId, Refusal, RefusalId, advice};
 
 use crate::Planning;
-use crate::request::RepointRequest;
+use crate::request::{Query, RepointRequest, SetupRequest};
 
 /// Every refusal of these commands; `docs/reference/refusals.md` explains each.
 #[cfg(test)]
@@ -80,7 +80,7 @@ fn ensure_single_manifest(node: &RepointedNode) -> Result<(), Refusal> {
         }
         FoundManifest::Unreadable(path, why) => {
             let what = format!("{} on {name} can't be read: {why}", path.display());
-            let fix = "correct it first: etcdha lint shows its lines";
+            let fix = advice!("correct it first: {} shows its lines", Query::Lint);
             Err(Refusal::new(RefusalId::ManifestNotEditable, what, fix))
         }
     }
@@ -94,22 +94,25 @@ fn ensure_files_in_pod(node: &RepointedNode, desired: &DesiredManifest) -> Resul
     let (what, fix) = match problem {
         FileProblem::NotHostMounted => (
             format!("{flag} of {name} is not mounted from the host"),
-            "name a file of the host: --etcd-cafile, --etcd-certfile, --etcd-keyfile",
+            "name a file of the host: --etcd-cafile, --etcd-certfile, --etcd-keyfile".into(),
         ),
         FileProblem::Missing => (
             format!("{flag}: {name} has no such file"),
-            "issue it (etcdha certs gen), or name another: --etcd-cafile, --etcd-certfile, --etcd-keyfile",
+            advice!(
+                "issue it ({}), or name another: --etcd-cafile, --etcd-certfile, --etcd-keyfile",
+                SetupRequest::ISSUE
+            ),
         ),
         FileProblem::LinkOutsideMount(path) => (
             format!(
                 "{flag} of {name} is a link to {}, which the pod does not see",
                 path.display()
             ),
-            "put the file itself there, or mount the directory it is in",
+            "put the file itself there, or mount the directory it is in".into(),
         ),
         FileProblem::Unreadable(why) => (
             format!("{flag} of {name} can't be read: {why}"),
-            "run it as root, or repair the file",
+            "run it as root, or repair the file".into(),
         ),
     };
     Err(Refusal::new(RefusalId::FileNotInPod, what, fix))

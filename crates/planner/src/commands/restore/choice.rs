@@ -6,7 +6,7 @@
 use etcdha_inventory::Inventory;
 use etcdha_inventory::etcd::Rejection;
 use etcdha_inventory::remains::StartFiles;
-use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, advice};
 
 use super::{cluster, rebuild};
 use crate::commands::recover;
@@ -14,6 +14,7 @@ use crate::guards::health::ensure_user_is_accepted;
 use crate::loss::diagnosis::{Repair, least_loss, listed, moved_data};
 use crate::loss::hosts::{Hosts, Member};
 use crate::loss::lost_files::{self, Losses, RepairScope};
+use crate::request::WorkflowRequest;
 
 /// What the operator's arguments say.
 #[derive(Clone, Debug, Default)]
@@ -257,7 +258,7 @@ pub fn ensure_same_moment(chosen: Option<&str>, now_meant: Option<&str>) -> Resu
     Err(Refusal::new(
         RefusalId::UnfinishedRun,
         what,
-        "finish it: etcdha resume",
+        advice!("finish it: {}", WorkflowRequest::Resume),
     ))
 }
 #[cfg(test)]

@@ -12,12 +12,15 @@ use std::path::{Path, PathBuf};
 
 use etcdha_formats::datadir::wal::SEGMENT_BYTES;
 use etcdha_inventory::restoring::{Digest, MemberTarget, ObservedDir, ObservedSnapshot, Occupancy};
-use etcdha_model::{ClusterId, EtcdVersion, MemberId, NodeName, Refusal, RefusalId, bytes as size};
+use etcdha_model::request::SnapshotRequest;
+use etcdha_model::{
+    ClusterId, EtcdVersion, MemberId, NodeName, Refusal, RefusalId, advice, bytes as size,
+};
 use etcdha_plan::{
     Action, InitialPeer, OwnerIds, Plan, RestoreDataDir, Step, StepError, TargetDir,
 };
 
-use super::snapshot_notes::{COPY_INSTEAD, COPY_LACKS, encryption_keys_note};
+use super::snapshot_notes::{COPY_LACKS, copy_instead_advice, encryption_keys_note};
 
 /// How much larger the new file may be than the old one's used pages, because pages are split at
 /// key boundaries.
@@ -178,9 +181,10 @@ pub(super) fn trusted<'a>(
                 "{file} ends without a digest: it is the copy of a database file, or a snapshot that \
                  lost its end, and nothing vouches for its values"
             );
-            let fix = format!(
-                "{COPY_INSTEAD}; --skip-hash-check takes a copy of member/snap/db as it is, without the last writes \
-                 that are in its log alone"
+            let fix = advice!(
+                "{}; --skip-hash-check takes a copy of member/snap/db as it is, without the last writes \
+                 that are in its log alone",
+                copy_instead_advice()
             );
             Err(Refusal::new(RefusalId::DigestMissing, what, fix))
         }
@@ -214,7 +218,10 @@ fn check_version(request: &MemberRestore, snapshot: &ObservedSnapshot) -> Result
         }
         _ => target.too_new().map_or(Ok(()), |too_new| {
             let what = format!("{too_new}, and may not start from the files that it writes");
-            let fix = "upgrade etcdha; or, if etcdha snapshot drill passes with that etcd, add --allow-newer";
+            let fix = advice!(
+                "upgrade etcdha; or, if {} passes with that etcd, add --allow-newer",
+                SnapshotRequest::Drill
+            );
             Err(Refusal::new(RefusalId::VersionMismatch, what, fix))
         }),
     }
@@ -357,7 +364,7 @@ fn notes(request: &MemberRestore, snapshot: &ObservedSnapshot, first: i64) -> Ve
     match &snapshot.digest {
         Digest::Valid => {}
         Digest::Missing => notes.push(format!(
-            "Nothing vouches for the values in this file (--skip-hash-check), and {COPY_LACKS}. Better: {COPY_INSTEAD}."
+            "Nothing vouches for the values in this file (--skip-hash-check), and {COPY_LACKS}. Better: {}.", copy_instead_advice()
         )),
         _ => notes
             .push("Nothing vouches for the values in this file (--skip-hash-check).".to_owned()),

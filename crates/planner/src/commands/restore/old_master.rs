@@ -16,14 +16,20 @@ use etcdha_inventory::host_files::certificates_dir;
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_model::systemd::variables;
-use etcdha_model::{ClusterSpec, EtcdVersion, KubernetesVersion, Refusal, RefusalId, file_text};
+use etcdha_model::{
+    ClusterSpec, EtcdVersion, KubernetesVersion, Refusal, RefusalId, advice, file_text,
+};
 use etcdha_pki::inspect::first_certificate;
 
 use crate::commands::apply::newcomers::successor::OldMaster;
+use crate::request::{Backup, SnapshotRequest};
 
 pub(super) fn incomplete(missing: &str) -> Refusal {
     let what = format!("the backup lacks {missing}");
-    let fix = "name another backup; to check it: etcdha snapshot verify BACKUP --identity FILE";
+    let fix = advice!(
+        "name another backup; to check it: {}",
+        SnapshotRequest::Verify(Backup::with_files())
+    );
     Refusal::new(RefusalId::BackupIncomplete, what, fix)
 }
 

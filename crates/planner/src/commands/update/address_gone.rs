@@ -25,7 +25,7 @@ use super::COMMAND;
 use crate::Planning;
 use crate::guards::known::require_present;
 use crate::guards::releases::require_supported;
-use crate::request::UpdateRequest;
+use crate::request::{Request, UpdateRequest, WorkflowRequest};
 
 const MARKER_MODE: u32 = 0o644;
 
@@ -132,7 +132,7 @@ fn check(
         return Ok(());
     };
     require_supported(view)?;
-    let replace = format!("etcdha member replace {name}");
+    let replace = Request::replace(name);
     match view
         .members
         .iter()
@@ -163,7 +163,12 @@ fn notes(observed: &LostAddress) -> Vec<String> {
     notes
         .push("Correct DNS, load balancers and the clients on other machines yourself.".to_owned());
     if observed.needs_recovery() {
-        notes.push("All members have moved, so none finds another. This plan corrects their files. Two more follow: the cluster is rebuilt from their disks, as by etcdha recover, and Kubernetes gets the new addresses.".to_owned());
+        notes.push(format!(
+            "All members have moved, so none finds another. This plan corrects their files. Two \
+             more follow: the cluster is rebuilt from their disks, as by {}, and Kubernetes gets \
+             the new addresses.",
+            WorkflowRequest::recover(&[])
+        ));
     }
     notes
 }

@@ -3,7 +3,7 @@
 use etcdha_inventory::RestartedBy;
 use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::matching::MatchBy;
-use etcdha_model::{MemberSpec, Refusal, RefusalId, Role, UPDATE_PROMOTES};
+use etcdha_model::{MemberSpec, Refusal, RefusalId, Role, UPDATE_PROMOTES, advice};
 use etcdha_plan::{
     Action, FileExpectation, MakeLeaves, Plan, Target, UpdateMember, VerifyMembers, WaitPublished,
 };
@@ -16,7 +16,7 @@ use crate::guards::releases::{fault_of, require_supported};
 use crate::issuing::ca_fallback_note;
 use crate::kubeadm_config::update_endpoints;
 use crate::leadership::with_voters;
-use crate::request::UpdateRequest;
+use crate::request::{RepointRequest, Request, UpdateRequest};
 use crate::rolling::{ApiPause, Policy, Restart, Rolling, Situation, member_unhealthy};
 
 pub(crate) fn plan(
@@ -172,7 +172,7 @@ fn check_addresses(request: &Planning<UpdateRequest>, facts: &Facts) -> Result<(
         return Err(Refusal::new(
             RefusalId::AddressInUse,
             what,
-            "first: etcdha etcd repoint",
+            advice!("first: {}", RepointRequest::default()),
         ));
     }
     Ok(())
@@ -220,7 +220,7 @@ fn check<'o>(member: &MemberSpec, facts: &'o Facts) -> Result<&'o MemberView, Re
         return Err(Refusal::new(
             RefusalId::MemberIsLearner,
             what,
-            "etcdha member promote first",
+            advice!("{} first", Request::promote(name)),
         ));
     }
     require_supported(&facts.view)?;

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::control_plane::{ConfigMap, ControlPlaneFacts, KUBELET_CONF, Master};
 use etcdha_inventory::matching::endpoint_owner;
-use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, Topology, counted, some_of};
+use etcdha_model::{
+    ClusterSpec, Endpoint, Host, MemberSpec, NodeName, Topology, advice, counted, some_of,
+};
 use etcdha_pki::check::WARN_DAYS;
 
 use super::behaviour;
@@ -13,7 +15,8 @@ use crate::Request;
 use crate::examine::status::{ClusterStatus, MemberRole};
 use crate::findings::{Danger, Finding, FindingId, Fix};
 use crate::request::{
-    AddRequest, CertificateRequest, RepointRequest, ServerSelection, WorkflowRequest,
+    AddRequest, CertificateRequest, FrontEndRequest, RepointRequest, ServerSelection,
+    WorkflowRequest,
 };
 
 /// Whether the control plane outlives any one master.
@@ -42,7 +45,7 @@ impl ControlPlaneStatus {
 
     pub(super) fn add_weakness(&mut self, id: FindingId, message: String, fix: impl Into<Fix>) {
         self.weaknesses
-            .push(Finding::new(id, message).with_advice(fix.into()));
+            .push(Finding::new(id, message).with_fix(fix.into()));
     }
 
     /// Records a probe that had no result.
@@ -398,22 +401,20 @@ impl Evaluation<'_> {
                     list(to) + " only"
                 };
                 let message = format!("the front end on {nodes} can use {to}");
-                let fix = Fix::request(WorkflowRequest::InstallFrontEnd).or_else(format!(
-                    "if that does not help: {}",
-                    WorkflowRequest::CheckFrontEnd
-                ));
+                let fix = Fix::request(FrontEndRequest::INSTALL)
+                    .or_else(advice!("if that does not help: {}", FrontEndRequest::Check));
                 self.add(FindingId::FrontEnd, message, fix);
             }
             (Route::Broken(why), _) => {
                 let message = format!("the front end on {nodes} does not work: {why}");
-                self.add(FindingId::FrontEnd, message, WorkflowRequest::CheckFrontEnd);
+                self.add(FindingId::FrontEnd, message, FrontEndRequest::Check);
             }
             (Route::Unresolved, _) => {
                 let message = format!("{} does not resolve on {nodes}", server.host);
                 self.add(
                     FindingId::EndpointUnresolved,
                     message,
-                    WorkflowRequest::InstallFrontEnd,
+                    FrontEndRequest::INSTALL,
                 );
             }
             (Route::Unmanaged, _) => self.status.unchecked.push(format!(
@@ -464,10 +465,10 @@ impl Evaluation<'_> {
         };
         // The server is the right one already, but its name leads to one master.
         let fix = if self.endpoint.as_ref() == Some(server) {
-            Fix::action(format!(
+            advice!(
                 "{}, or correct the name's address on {nodes}; then restart kube-proxy",
-                WorkflowRequest::InstallFrontEnd
-            ))
+                FrontEndRequest::INSTALL
+            )
         } else {
             fix
         };

@@ -2,12 +2,14 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::needed_files::{Damage, FileKind};
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::{ClusterSpec, NodeName, advice};
 
 use super::Examination;
 use crate::damage::files::{Chore, DamagedFile, Remedy, damaged_files};
 use crate::findings::{Danger, Finding, FindingId, Fix, Layer};
-use crate::request::{AddRequest, Backup, RemoveRequest, RepairRequest, WorkflowRequest};
+use crate::request::{
+    AddRequest, Backup, RemoveRequest, RepairRequest, SnapshotRequest, WorkflowRequest,
+};
 use crate::{Command, Request};
 
 impl Examination {
@@ -28,7 +30,7 @@ impl Examination {
                 }
             }
             for group in groups {
-                let mut finding = describe(name, &group).with_advice(advice(spec, name, &group));
+                let mut finding = describe(name, &group).with_fix(advice(spec, name, &group));
                 let is_restored = group
                     .iter()
                     .any(|it| matches!(it.remedy, Remedy::Restore { .. }));
@@ -161,16 +163,17 @@ fn by_hand(spec: &ClusterSpec, name: &NodeName, chore: Chore, first: &DamagedFil
         Chore::WaitForApi => repair.when("once an apiserver is ready"),
         Chore::ChooseCluster => {
             let restore = WorkflowRequest::restore(Backup::of(spec), &["--replace-running"]);
-            Fix::action(format!(
-                "if the masters were set up again by mistake, run kubeadm reset on them, then: {restore}; \
+            advice!(
+                "if the masters were set up again by mistake, run kubeadm reset on them, then: {}; \
                  if {name} should join this cluster instead, run kubeadm reset there, then: {}",
+                restore,
                 WorkflowRequest::Apply
-            ))
+            )
         }
         Chore::SaveData => {
             let file = "rescued.db".to_owned();
             let restore = WorkflowRequest::restore(Backup::in_file(&file), &["--replace-running"]);
-            Fix::request(WorkflowRequest::SaveSnapshot(file))
+            Fix::request(SnapshotRequest::Save(file))
                 .when(format!("now, and before anything restarts etcd on {name}"))
                 .followed_by(restore)
         }

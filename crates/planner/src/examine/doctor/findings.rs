@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use etcdha_inventory::HostFacts;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Certificates, Inventory, JobRun};
-use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Severity, bytes, counted};
+use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Severity, advice, bytes, counted};
 use etcdha_pki::check::{self, Rule};
 use etcdha_plan::Target;
 use jiff::SignedDuration;
@@ -19,7 +19,9 @@ use crate::examine::{advice, schedules};
 use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::v2_keys;
 use crate::findings::{Finding, FindingId, Fix};
-use crate::request::{CertificateRequest, RemoveRequest, RotateOptions, WorkflowRequest};
+use crate::request::{
+    CertificateRequest, Query, RemoveRequest, RotateOptions, SnapshotRequest, WorkflowRequest,
+};
 
 const QUOTA_WARNING_PERCENT: u64 = 80;
 
@@ -117,12 +119,12 @@ impl Examination {
                 let finding = Finding::new(FindingId::RunUnfinished, &run.description);
                 let fix = Fix::request(WorkflowRequest::Resume)
                     .when("to finish it")
-                    .or_else(format!(
+                    .or_else(advice!(
                         "or undo it as far as possible: {}; or leave things as they are: {}",
                         WorkflowRequest::Undo,
                         WorkflowRequest::Abandon
                     ));
-                self.add(finding.with_advice(fix));
+                self.add(finding.with_fix(fix));
             }
             None => {}
         }
@@ -253,11 +255,7 @@ impl Examination {
         }
         for ((danger, rule, _), (mut message, fix, count)) in groups {
             if count > 1 {
-                message += &format!(
-                    " (and {} more in {})",
-                    count - 1,
-                    WorkflowRequest::CheckCertificates
-                );
+                message += &format!(" (and {} more in {})", count - 1, Query::CheckCertificates);
             }
             let finding = Finding::new(FindingId::CertificateRule(rule), message);
             self.add(Finding {
@@ -302,7 +300,7 @@ impl Examination {
                 .as_ref()
                 .is_some_and(|it| it.backup.is_some());
             let finding = Finding::new(FindingId::NoSchedule, "no snapshot schedule was found");
-            self.add(finding.with_request(WorkflowRequest::InstallSchedule { is_declared }));
+            self.add(finding.with_request(SnapshotRequest::InstallSchedule { is_declared }));
         }
         self.findings.extend(found.problems);
         self.findings.extend(found.notes);
@@ -347,7 +345,7 @@ impl Examination {
         let metrics_file = operator.drill_metrics.display().to_string();
         self.add(
             finding
-                .with_request(WorkflowRequest::Drill { metrics_file })
+                .with_request(SnapshotRequest::RecordDrill { metrics_file })
                 .with_condition("where the snapshots are"),
         );
     }

@@ -1,7 +1,7 @@
 //! The rules of `doctor` for the hosts: which could not be checked, and what is left on them.
 
-use crate::request::WorkflowRequest;
-use etcdha_model::NodeName;
+use crate::request::{Query, SetupRequest, WorkflowRequest};
+use etcdha_model::{NodeName, advice};
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::KubeletNames;
@@ -164,7 +164,7 @@ impl Examination {
             );
             let finding =
                 Finding::new(FindingId::ClockDiffers, message).with_fix("correct the wrong clock");
-            self.add(finding.with_request(WorkflowRequest::Doctor));
+            self.add(finding.with_request(Query::Doctor));
         }
     }
 
@@ -194,7 +194,7 @@ impl Examination {
                 Some(Access::Refused(refusal)) => {
                     let message = format!("not checked: {}", refusal.what.replace('\n', "; "));
                     let finding = Finding::new(FindingId::HostsNotChecked, message).on(name);
-                    self.add(finding.with_danger(Warning).with_fix(&refusal.fix));
+                    self.add(finding.with_danger(Warning).with_fix(refusal.advice()));
                 }
                 _ => {}
             }
@@ -204,9 +204,9 @@ impl Examination {
                 "etcdha has no login for these hosts, so they were not checked: {}",
                 some_of(without_login)
             );
-            let fix = format!(
+            let fix = advice!(
                 "give each ssh: in the cluster file, or write one: {}",
-                WorkflowRequest::Discover
+                SetupRequest::Discover
             );
             self.add(Finding::new(FindingId::HostsNotChecked, message).with_fix(fix));
         }

@@ -1,7 +1,8 @@
 //! Judges the kubeconfigs that the operator uses with `kubectl`.
 
-use crate::request::WorkflowRequest;
+use crate::request::SetupRequest;
 use etcdha_inventory::{Inventory, OwnKubeconfig};
+use etcdha_model::advice;
 use etcdha_pki::check::WARN_DAYS;
 use jiff::{SignedDuration, Timestamp};
 
@@ -66,17 +67,18 @@ fn expiry(kubeconfig: &OwnKubeconfig, end: Timestamp, inventory: &Inventory) -> 
         "expires"
     };
     let message = format!("the client certificate in {path} {verb} at {end}");
-    let write = WorkflowRequest::WriteKubeconfig;
+    let write = SetupRequest::WriteKubeconfig;
     // With a front end, the server in admin.conf exists only on the nodes.
     let fix = if inventory
         .declared
         .as_ref()
         .is_some_and(|it| it.frontend.vip.is_some())
     {
-        format!("write a new one with {write}")
+        advice!("write a new one with {}", write)
     } else {
-        format!(
-            "copy /etc/kubernetes/admin.conf from a master to {path} again, or write one with {write}"
+        advice!(
+            "copy /etc/kubernetes/admin.conf from a master to {path} again, or write one with {}",
+            write
         )
     };
     Finding::new(FindingId::OwnKubeconfigExpires, message).with_fix(fix)

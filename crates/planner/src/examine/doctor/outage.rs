@@ -2,6 +2,7 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::etcd::Rejection;
+use etcdha_model::advice;
 use etcdha_pki::check::Rule;
 
 use super::Examination;
@@ -24,11 +25,11 @@ impl Examination {
                 .map_or_else(Backup::with_files, Backup::of);
             let fix = Fix::request(WorkflowRequest::restore(backup, &[]))
                 .when("to get the cluster back from its backup")
-                .or_else(format!(
+                .or_else(advice!(
                     "to create an empty cluster: {}",
                     WorkflowRequest::Apply
                 ));
-            self.add(finding.with_advice(fix));
+            self.add(finding.with_fix(fix));
             // Issuing certificates would not help, and a new CA is the last thing that somebody
             // who wants the old cluster back should make.
             let missing_file = FindingId::CertificateRule(Rule::MissingFile);

@@ -13,7 +13,7 @@ use crate::damage::TriedNode;
 use crate::damage::programs::{ensure_harmless_start, stuck_components};
 use crate::examine::diagnose::SEGMENT_BYTES;
 use crate::findings::{Danger, Finding, FindingId, Fix, Layer};
-use crate::request::{AddRequest, RemoveRequest, WorkflowRequest};
+use crate::request::{AddRequest, FrontEndRequest, Query, RemoveRequest, WorkflowRequest};
 
 impl Examination {
     pub(super) fn add_programs(&mut self, inventory: &Inventory, spec: &ClusterSpec) {
@@ -48,19 +48,19 @@ fn of_service(inventory: &Inventory, node: TriedNode<'_>, service: &Service) -> 
         ServiceState::Stopped => {
             let fix = match ensure_harmless_start(inventory, node, service) {
                 Ok(()) => repair,
-                Err(refusal) => Fix::action(refusal.fix).when(format!("because {}", refusal.what)),
+                Err(refusal) => refusal.advice().when(format!("because {}", refusal.what)),
             };
             Finding::new(
                 FindingId::ServiceStopped,
                 format!("{name}: {unit} is stopped"),
             )
-            .with_advice(fix)
+            .with_fix(fix)
         }
         ServiceState::Frozen => Finding::new(
             FindingId::ProgramFrozen,
             format!("{name}: systemd has frozen {unit}"),
         )
-        .with_advice(repair),
+        .with_fix(repair),
         ServiceState::Exits { message, culprit } => {
             let action = match culprit {
                 Some(file) => format!("on {name}, correct that in {}", file.display()),
@@ -70,12 +70,12 @@ fn of_service(inventory: &Inventory, node: TriedNode<'_>, service: &Service) -> 
                 FindingId::ServiceExits,
                 format!("{name}: {unit} exits with: {message}"),
             )
-            .with_advice(repair.after(action))
+            .with_fix(repair.after(action))
         }
         ServiceState::Runs if !service.starts_at_boot => {
             let message =
                 format!("{name}: {unit} is not enabled, so it would not start after a reboot");
-            return Some(Finding::new(FindingId::ServiceDisabled, message).with_advice(repair));
+            return Some(Finding::new(FindingId::ServiceDisabled, message).with_fix(repair));
         }
         ServiceState::Runs => return None,
     };
@@ -184,7 +184,7 @@ fn not_set_up(inventory: &Inventory, spec: &ClusterSpec, node: TriedNode<'_>) ->
             ..RemoveRequest::new(name)
         };
         let fix = Fix::request(Request::Remove(removal)).followed_by(add);
-        Finding::new(FindingId::MemberRemoved, message).with_advice(fix)
+        Finding::new(FindingId::MemberRemoved, message).with_fix(fix)
     })
 }
 
@@ -259,7 +259,7 @@ fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
                 why.clone(),
                 format!(
                     "the apiserver rejects their certificates. It takes a minute to read a CA file that was put back; if this lasts, see {}",
-                    WorkflowRequest::CheckCertificates
+                    Query::CheckCertificates
                 ),
             ),
             RequestFailure::Failed(why) if owner.is_some() => (
@@ -279,7 +279,7 @@ fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
         let is_front_end =
             spec.frontend.vip.is_some() && spec.control_plane_endpoint().as_ref() == Some(server);
         finding.fix = Some(if is_front_end && !is_rejected {
-            Fix::request(WorkflowRequest::InstallFrontEnd)
+            Fix::request(FrontEndRequest::INSTALL)
         } else {
             Fix::action(action)
         });

@@ -7,7 +7,7 @@ use etcdha_inventory::Inventory;
 
 use super::Examination;
 use crate::findings::{Danger, Finding, FindingId, Fix, Group, Nature, grouped};
-use crate::request::{CertificateRequest, WorkflowRequest};
+use crate::request::{CertificateRequest, FrontEndRequest, SnapshotRequest, WorkflowRequest};
 use crate::{Command, Request};
 
 /// The commands for one cause.
@@ -55,7 +55,7 @@ impl Examination {
         let urgent = groups.filter(|group| group.danger != Danger::Notice);
         let findings = urgent.flat_map(|group| group.effects.into_iter().chain([group.cause]));
         let mut costly = Vec::new();
-        for command in findings.flat_map(|it| &it.fix).flat_map(Fix::commands) {
+        for command in findings.flat_map(|it| &it.fix).flat_map(Fix::all_commands) {
             let found = cost_of(&command.request).map(|cost| (command, cost));
             costly.extend(found.filter(|it| !costly.contains(it)));
         }
@@ -97,12 +97,17 @@ impl Examination {
                 WorkflowRequest::UpdateMember { knows_address, .. } => {
                     *knows_address && self.has_most_members()
                 }
-                WorkflowRequest::InstallSchedule { is_declared } => *is_declared,
-                WorkflowRequest::InstallFrontEnd => true,
+
                 WorkflowRequest::Apply => Self::would_apply_only_add(inventory),
                 _ => false,
             },
-            Request::ApplySettings { .. }
+            Request::Snapshot(request) => {
+                *request == SnapshotRequest::InstallSchedule { is_declared: true }
+            }
+            Request::FrontEnd(request) => matches!(request, FrontEndRequest::Install { .. }),
+            Request::Query(_)
+            | Request::Setup(_)
+            | Request::ApplySettings { .. }
             | Request::Compact(_)
             | Request::Disarm
             | Request::ChangeRelease(_)

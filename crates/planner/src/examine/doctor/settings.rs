@@ -71,7 +71,7 @@ fn plain_http(members: &[(&NodeName, &EtcdSetup)]) -> Option<Finding> {
     };
     let message =
         format!("etcd accepts {whom} without TLS, so its traffic can be read on the network");
-    Some(Finding::new(FindingId::PlainHttp, message).with_advice(fix))
+    Some(Finding::new(FindingId::PlainHttp, message).with_fix(fix))
 }
 
 fn no_compaction(members: &[(&NodeName, &EtcdSetup)]) -> Option<Finding> {

@@ -63,6 +63,22 @@ fn prepare(inventory: &mut Inventory, command: &Command) {
     }
 }
 
+/// `simulator/tests/membership/` has the advice that changes the members. A workflow needs more facts
+/// than an examination has.
+fn is_simulated_here(command: &Command) -> bool {
+    !matches!(
+        command.request,
+        Request::Add(_)
+            | Request::Remove(_)
+            | Request::Replace { .. }
+            | Request::Workflow(_)
+            | Request::Query(_)
+            | Request::Snapshot(_)
+            | Request::FrontEnd(_)
+            | Request::Setup(_)
+    )
+}
+
 #[test]
 fn an_advised_command_ends_its_finding_unless_the_advice_says_what_has_to_come_first() {
     let mut runner = TestRunner::new(ProptestConfig {
@@ -88,18 +104,7 @@ fn an_advised_command_ends_its_finding_unless_the_advice_says_what_has_to_come_f
             let Some(fix) = finding.fix.as_ref().filter(|_| tried.insert(finding.id)) else {
                 continue;
             };
-            // `simulator/tests/membership/` has the advice that changes the members. A workflow
-            // needs more facts than an examination has.
-            let keeps_members = |command: &&Command| {
-                !matches!(
-                    command.request,
-                    Request::Add(_)
-                        | Request::Remove(_)
-                        | Request::Replace { .. }
-                        | Request::Workflow(_)
-                )
-            };
-            let Some(command) = fix.command.as_ref().filter(keeps_members) else {
+            let Some(command) = fix.command.as_ref().filter(|it| is_simulated_here(it)) else {
                 continue;
             };
             let mut simulator = Simulator::new(inventory.clone());

@@ -26,7 +26,7 @@ pub(super) fn finding(inventory: &Inventory) -> Option<Finding> {
     };
     let fix = Fix::request(WorkflowRequest::restore(backup, &["--before-empty-start"]))
         .or_else("if the cluster is meant to be new, see docs/reference/backups.md#histories");
-    Some(Finding::new(FindingId::StartedEmpty, message).with_advice(fix))
+    Some(Finding::new(FindingId::StartedEmpty, message).with_fix(fix))
 }
 
 /// Returns the last snapshot that a schedule has of data which the cluster no longer has.

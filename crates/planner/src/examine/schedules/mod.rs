@@ -9,7 +9,7 @@ mod empty_start;
 mod followers;
 pub(super) mod survival;
 
-use crate::request::WorkflowRequest;
+use crate::request::SnapshotRequest;
 use std::collections::BTreeMap;
 
 use etcdha_formats::snapshot::schedule::LastRun;
@@ -21,8 +21,8 @@ use crate::findings::{Finding, FindingId};
 const TIMER: &str = Schedule::TIMER;
 
 /// The command that installs what `backup:` declares, also where `apply` refuses.
-pub(super) const INSTALL_DECLARED: WorkflowRequest =
-    WorkflowRequest::InstallSchedule { is_declared: true };
+pub(super) const INSTALL_DECLARED: SnapshotRequest =
+    SnapshotRequest::InstallSchedule { is_declared: true };
 
 /// Messages for `status`.
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 //! Judges whether the backups that the schedules have last saved would survive the loss of all masters.
 
-use crate::request::WorkflowRequest;
+use crate::request::SnapshotRequest;
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_formats::snapshot::survival;
 use etcdha_inventory::Inventory;
@@ -58,7 +58,7 @@ fn advice(host: &str, run: &LastRun, is_on_host: bool, is_declared: bool) -> Str
         let location = "give the schedule a copy with --to s3://BUCKET/PREFIX";
         (recipient, location, "install the schedule again".to_owned())
     };
-    let make_key = format!("make a key with {}", WorkflowRequest::MakeKey);
+    let make_key = format!("make a key with {}", SnapshotRequest::MakeKey);
     let mut steps = Vec::new();
     match &run.files {
         None => steps.extend([make_key.as_str(), recipient]),

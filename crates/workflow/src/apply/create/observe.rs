@@ -11,7 +11,8 @@ use etcdha_inventory::nodes::{
 };
 use etcdha_manifest::kubeadm::component::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi, UserConfig};
-use etcdha_model::{ClusterSpec, KubernetesVersion, MemberSpec, RefusalId, Topology};
+use etcdha_model::request::Query;
+use etcdha_model::{ClusterSpec, KubernetesVersion, MemberSpec, RefusalId, Topology, advice};
 use etcdha_plan::{FirstMember, KubeadmInit, Plan};
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
@@ -60,7 +61,7 @@ pub(in crate::apply) fn is_due(
         return Err(Refusal::new(
             RefusalId::HostRootMissing,
             what,
-            "etcdha node check says why",
+            advice!("{} says why", Query::CheckNodes),
         )
         .into());
     }

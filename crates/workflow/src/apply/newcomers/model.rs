@@ -1,6 +1,7 @@
 //! Reads the running master that new ones are to be like.
 
 use etcdha_inventory::backup_files::is_foreign_manifest;
+use etcdha_model::request::{Backup, WorkflowRequest};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -12,7 +13,7 @@ use etcdha_inventory::nodes::{ClusterNodes, Model, NodeFacts, SharedFiles};
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_manifest::patch::{Edit, patch};
-use etcdha_model::{KubernetesVersion, RefusalId, file_text};
+use etcdha_model::{KubernetesVersion, RefusalId, advice, file_text};
 use etcdha_plan::{Action, FileExpectation, Step, WaitLease, WriteFile};
 use etcdha_planner::member_files::MANIFEST_MODE;
 
@@ -107,7 +108,10 @@ fn choose(facts: &ClusterNodes) -> Result<&NodeFacts, Refusal> {
         masters.min_by_key(|master| (!master.is_marked(), master.member.name != facts.source));
     best.ok_or_else(|| {
         let what = format!("{} lacks a manifest of its control plane", facts.source);
-        let fix = "put it back: etcdha restore BACKUP --identity FILE --files-only";
+        let fix = advice!(
+            "put it back: {}",
+            WorkflowRequest::RestoreFiles(Some(Backup::with_files()))
+        );
         Refusal::new(RefusalId::HostUnexpected, what, fix)
     })
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, list_nodes};
 use etcdha_inventory::rebuilding::RestoredNodes;
+use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_plan::{ApiClient, Poll};
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
 use etcdha_planner::commands::restore::rebuild::model_node;
@@ -77,13 +78,17 @@ impl Reported {
     /// Returns a sentence with advice for each node that has not reported.
     pub fn problems(&self) -> impl Iterator<Item = String> {
         let unchecked = self.unchecked.iter().map(|why| {
-            format!("it is not known whether the nodes are back: {why}; fix: etcdha doctor says what to do")
+            format!(
+                "it is not known whether the nodes are back: {why}; fix: {} says what to do",
+                Query::Doctor
+            )
         });
         let silent = self.silent.iter().map(|name| {
             format!(
-                "the kubelet of {name} has not renewed its Lease, so Kubernetes will move its pods \
-                 in five minutes; fix: start that host, and run etcdha apply with {name} in the \
-                 cluster file"
+                "the kubelet of {name} has not renewed its Lease, so Kubernetes will move its \
+                 pods in five minutes; fix: start that host, and run {} with {name} in the \
+                 cluster file",
+                WorkflowRequest::Apply
             )
         });
         unchecked.chain(silent)

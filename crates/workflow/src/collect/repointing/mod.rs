@@ -17,7 +17,8 @@ use etcdha_inventory::apiserver_manifest::{
 };
 use etcdha_inventory::matching::server_names;
 use etcdha_inventory::repointing::{DesiredManifest, RepointedNode, Repointing, Serving};
-use etcdha_model::{ClientUrl, ClusterId, Host, MemberSpec, RefusalId};
+use etcdha_model::request::RepointRequest;
+use etcdha_model::{ClientUrl, ClusterId, Host, MemberSpec, RefusalId, advice};
 use etcdha_plan::{ApiserverTarget, ClusterRecord};
 use etcdha_planner::commands::repoint::desired;
 use etcdha_planner::request::ServerSelection;
@@ -269,7 +270,10 @@ impl Observer<'_> {
                 "{} on {name} was changed after the last repoint",
                 current.path.display()
             );
-            let fix = "point it where you want it instead: etcdha etcd repoint --servers URL,…";
+            let fix = advice!(
+                "point it where you want it instead: {}",
+                RepointRequest::new(ServerSelection::Urls(Vec::new()))
+            );
             return Ok(Some(Err(Refusal::new(
                 RefusalId::ManifestChanged,
                 what,
@@ -283,7 +287,10 @@ impl Observer<'_> {
                 "the copy of {name}'s old manifest is gone: {}",
                 copy.display()
             );
-            let fix = "point it where you want it instead: etcdha etcd repoint --servers URL,…";
+            let fix = advice!(
+                "point it where you want it instead: {}",
+                RepointRequest::new(ServerSelection::Urls(Vec::new()))
+            );
             return Ok(Some(Err(Refusal::new(
                 RefusalId::ManifestChanged,
                 what,

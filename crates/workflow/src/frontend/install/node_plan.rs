@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use etcdha_manifest::frontend::hosts;
+use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Frontend, Host, MemberSpec, RefusalId, Role, file_bytes};
 use etcdha_plan::{
     Action, FileExpectation, SetKernel, StartService, Step, WaitFrontend, WriteFile,
@@ -398,8 +399,9 @@ impl NodePlanner<'_> {
             ));
         } else if self.role.balances && !self.role.resolves_to_self && self.needs_once() {
             notes.push(format!(
-                "{name} is another host: its kernel is set up by the front end once it runs there; \
-                 before kubeadm join: etcdha frontend once"
+                "{name} is another host: its kernel is set up by the front end once it runs \
+                 there; before kubeadm join: {}",
+                FrontEndRequest::Once
             ));
         }
         if self.role.resolves_to_self && !self.node.serves {

@@ -1,6 +1,7 @@
 //! Checks that the nodes are distinct hosts, and that they agree on the apiservers' CA. Pure.
 
-use etcdha_model::{MemberSpec, RefusalId};
+use etcdha_model::request::FrontEndRequest;
+use etcdha_model::{MemberSpec, RefusalId, advice};
 use etcdha_pki::inspect;
 
 use super::observe::ObservedNode;
@@ -25,9 +26,9 @@ pub(super) fn ensure_distinct_roots(
             .find(|(other, _)| other.host == node.host);
         if let Some((other, _)) = earlier {
             let what = format!("{} and {} have one root directory", other.name, node.name);
-            let fix = format!(
-                "root: at each, or the one that is this host: etcdha frontend install {}",
-                node.name
+            let fix = advice!(
+                "root: at each, or the one that is this host: {}",
+                FrontEndRequest::install_on(vec![node.name.clone()])
             );
             return Err(Refusal::new(RefusalId::HostsShareRoot, what, fix));
         }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use etcdha_manifest::frontend::hosts;
+use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Frontend, Host, counted};
 use etcdha_plan::{Action, FileExpectation, Plan, RemoveDir, SetKernel, Step, WriteFile};
 
@@ -38,7 +39,12 @@ pub fn plan(request: &InstallRequest, nodes: &[ObservedNode]) -> Result<Plan, Re
             // Its file is gone by then, and with IPVS nothing else shows which services are ours.
             let services = with_own_file(&declared, node).services.into_keys();
             let clean: Vec<_> = services
-                .map(|key| format!("etcdha frontend remove --this-host --vip {key}"))
+                .map(|key| {
+                    FrontEndRequest::RemoveHere {
+                        vip: Some(key.to_string()),
+                    }
+                    .to_string()
+                })
                 .collect();
             notes.push(format!(
                 "{} is another host: its kernel goes on balancing until a reboot, or there: {}",

@@ -8,6 +8,7 @@ use std::time::Duration;
 use etcdha_balancer::dataplane::{forward_drop_chain, has_legacy_filter_table};
 use etcdha_host::http::keep_alive::{RequestError, TlsTrust, get_status};
 use etcdha_host::tcp::TcpProbeResult;
+use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Diagnostic, Frontend, PlaneChoice, Severity, counted};
 use tokio::task::JoinSet;
 
@@ -67,7 +68,7 @@ pub async fn check(
             "the kernel does not hold what is declared: {first} ({} to do)",
             status.missing.len()
         ),
-        fix: "etcdha frontend once".to_owned(),
+        fix: FrontEndRequest::Once.to_string(),
     }));
     findings.extend(status.vip_conflicts.iter().map(|why| Finding {
         rule: "vip-is-an-address",
@@ -149,7 +150,7 @@ async fn probe_paths(
             severity: Severity::Error,
             location: (),
             message: format!("virtual address {address}: {}", connect_error(answer)?),
-            fix: "etcdha frontend status shows what the kernel holds".to_owned(),
+            fix: format!("{} shows what the kernel holds", FrontEndRequest::Status),
         })
     });
     (
@@ -302,7 +303,10 @@ fn controller_findings(
         severity: Severity::Warning,
         location: (),
         message: format!("server {address} is drained by hand"),
-        fix: format!("when it may have connections again: etcdha frontend undrain {address}"),
+        fix: format!(
+            "when it may have connections again: {}",
+            FrontEndRequest::Undrain(vec![address.to_string()])
+        ),
     });
     let open = view.failed_open.iter().map(|(service, fallback)| Finding {
         rule: "failed-open",
@@ -319,7 +323,7 @@ fn controller_findings(
         severity: Severity::Error,
         location: (),
         message: format!("the controller can't bring the kernel in sync: {why}"),
-        fix: "etcdha frontend once shows details".to_owned(),
+        fix: format!("{} shows details", FrontEndRequest::Once),
     });
     let absent = view.absent.iter().map(|why| Finding {
         rule: "care-silent",

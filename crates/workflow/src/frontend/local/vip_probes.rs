@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use etcdha_balancer::dataplane::{VipProbeResult, probe_vip};
 use etcdha_host::http::keep_alive::{RequestErrorKind, TlsTrust};
+use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Frontend, ServiceKey, Severity};
 use tokio::task::JoinSet;
 
@@ -54,7 +55,7 @@ pub(super) fn findings(
         let (blamed, finding) = match (result.failure_cause(&known, &own_ready), &result.response) {
             (Some(blame), _) => {
                 let text = format!("virtual address {key}: {}", blame.text);
-                (blame.server, error("vip-unreachable", text, REMEDY))
+                (blame.server, error("vip-unreachable", text, &remedy()))
             }
             // A server that gives a bad response gets its own finding.
             (None, Ok(_)) => continue,
@@ -72,7 +73,7 @@ pub(super) fn findings(
                     _ => error(
                         "vip-unreachable",
                         format!("virtual address {key}: {failure}"),
-                        "etcdha frontend status shows what the kernel holds",
+                        &format!("{} shows what the kernel holds", FrontEndRequest::Status),
                     ),
                 };
                 (None, finding)
@@ -83,7 +84,12 @@ pub(super) fn findings(
     found.into_values().collect()
 }
 
-const REMEDY: &str = "correct what is named; etcdha frontend status shows what the kernel holds";
+fn remedy() -> String {
+    format!(
+        "correct what is named; {} shows what the kernel holds",
+        FrontEndRequest::Status
+    )
+}
 
 fn error(id: &'static str, message: String, fix: &str) -> Finding {
     Finding {

@@ -2,6 +2,7 @@
 
 use etcdha_host::kernel::KernelChange;
 use etcdha_host::node::check::{CheckedHost, SwapPolicy, is_swap_line, swap_drop_in};
+use etcdha_model::request::Query;
 use etcdha_model::{RefusalId, file_text};
 use etcdha_plan::{Action, ChangeKernel};
 
@@ -72,7 +73,8 @@ pub(super) fn swap_note(host: &HostToPrepare) -> Option<String> {
     (is_turned_off && has_no_source && !facts.swaps.is_empty()).then(|| {
         format!(
             "On {name}, neither /etc/fstab nor a known unit turns its swap on. If a script does, \
-             it comes back: run etcdha node check after the next boot."
+             it comes back: run {} after the next boot.",
+            Query::CheckNodes
         )
     })
 }

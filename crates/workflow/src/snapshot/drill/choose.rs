@@ -1,6 +1,7 @@
 //! Selects the snapshot to drill.
 
-use etcdha_model::{RefusalId, SnapshotLocation};
+use etcdha_model::request::{Backup, SnapshotRequest};
+use etcdha_model::{RefusalId, SnapshotLocation, advice};
 
 use crate::Refusal;
 use crate::snapshot::store::{State, StoredSnapshot};
@@ -16,12 +17,18 @@ pub fn choose(
 ) -> Result<StoredSnapshot, Refusal> {
     let Some(stored) = found else {
         let what = format!("{source} holds no snapshot (*.db)");
-        let fix = "save one: etcdha snapshot save DIR; or name another directory";
+        let fix = advice!(
+            "save one: {}; or name another directory",
+            SnapshotRequest::Save("DIR".into())
+        );
         return Err(Refusal::new(RefusalId::NoSnapshot, what, fix));
     };
     if let State::Damaged(why) = &stored.state {
         let what = format!("{}: {why}", stored.location);
-        let fix = "save another one now; etcdha snapshot verify shows all that is wrong";
+        let fix = advice!(
+            "save another one now; {} shows all that is wrong",
+            SnapshotRequest::Verify(Backup::by_default())
+        );
         return Err(Refusal::new(RefusalId::SnapshotDamaged, what, fix));
     }
     Ok(stored)

@@ -6,7 +6,8 @@ use std::time::Duration;
 use etcdha_formats::datadir::wal::SEGMENT_BYTES;
 use etcdha_formats::snapshot::restore::SnapshotSummary;
 use etcdha_inventory::restoring::ObservedSnapshot;
-use etcdha_model::{EtcdVersion, RefusalId, bytes as size};
+use etcdha_model::request::{Backup, SnapshotRequest};
+use etcdha_model::{EtcdVersion, RefusalId, advice, bytes as size};
 use etcdha_plan::RestoreDataDir;
 use etcdha_planner::commands::restore::member::restore_step;
 
@@ -118,9 +119,14 @@ pub fn plan(
 /// Replaces the advice of a restore, whose override flags would defeat the purpose of a drill.
 fn with_drill_advice(refusal: Refusal) -> Refusal {
     let fix = match refusal.id {
-        RefusalId::SnapshotNewer => "name an etcd of the snapshot's release: --etcd-binary PATH",
+        RefusalId::SnapshotNewer => {
+            "name an etcd of the snapshot's release: --etcd-binary PATH".into()
+        }
         RefusalId::DigestMissing | RefusalId::DigestMismatch | RefusalId::SnapshotDamaged => {
-            "save another one now; etcdha snapshot verify shows all that is wrong"
+            advice!(
+                "save another one now; {} shows all that is wrong",
+                SnapshotRequest::Verify(Backup::by_default())
+            )
         }
         _ => return refusal,
     };

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 
 use etcdha_clients::etcd::{ClusterView, MemberView};
-use etcdha_model::{ClientUrl, MemberId, RefusalId};
+use etcdha_model::request::{Backup, Query, SnapshotRequest};
+use etcdha_model::{ClientUrl, MemberId, RefusalId, advice};
 use etcdha_planner::guards::health::ensure_user_is_accepted;
 
 use crate::Refusal;
@@ -112,8 +113,12 @@ fn no_candidate(view: &ClusterView) -> Refusal {
             "no voting member can provide a snapshot: {}",
             why.join("; ")
         ),
-        "check etcdha status; the database of a stopped member can be copied, and etcdha \
-         snapshot verify shows whether the copy is usable",
+        advice!(
+            "check {}; the database of a stopped member can be copied, and {} shows whether the \
+             copy is usable",
+            Query::Status,
+            SnapshotRequest::Verify(Backup::by_default())
+        ),
     )
 }
 

@@ -8,6 +8,7 @@ use etcdha_formats::datadir::DATABASE;
 use etcdha_host::files::FileError;
 use etcdha_host::node::HOST_STATE;
 use etcdha_host::{space, stat};
+use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{EtcdSpec, ServiceSpec, bytes};
 
 use crate::hosts::files::operator_node;
@@ -93,8 +94,9 @@ pub(super) fn clause(reserved: u64) -> String {
     }
     let reserved = bytes(reserved);
     format!(
-        ", but {reserved} must stay free for etcd, whose data is on that file system; etcdha \
-         snapshot prune removes old snapshots"
+        ", but {reserved} must stay free for etcd, whose data is on that file system; {} removes \
+         old snapshots",
+        SnapshotRequest::Prune
     )
 }
 

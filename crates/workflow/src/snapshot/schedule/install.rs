@@ -16,6 +16,7 @@ use etcdha_manifest::snapshot_job::{
     render_static_pod, render_units,
 };
 use etcdha_model::RefusalId;
+use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_plan::{
     Action, CopySecret, FileExpectation, FileToPut, FirstSegment, FirstSnapshot, Plan, PutFiles,
     RemoveFile, SetService, Step, Target, WriteFile,
@@ -244,17 +245,20 @@ enum Phase {
 }
 
 /// Warns if a declared schedule replaces one that was installed by hand, or the other way round.
-fn takeover_note((request, _, observed): &ScheduleHost) -> Option<&'static str> {
+fn takeover_note((request, _, observed): &ScheduleHost) -> Option<String> {
     let installed = observed.files.get(&request.directory.join(SERVICE))?;
     match (
         is_declared(&String::from_utf8_lossy(installed)),
         request.job.is_declared,
     ) {
-        (false, true) => Some("backup: in the cluster file replaces the schedule that is there"),
-        (true, false) => Some(
-            "this replaces the schedule of backup: in the cluster file. Delete that section, or \
-             etcdha apply will put it back",
-        ),
+        (false, true) => {
+            Some("backup: in the cluster file replaces the schedule that is there".to_owned())
+        }
+        (true, false) => Some(format!(
+            "this replaces the schedule of backup: in the cluster file. Delete that section, \
+                 or {} will put it back",
+            WorkflowRequest::Apply
+        )),
         _ => None,
     }
 }
@@ -413,11 +417,11 @@ fn foreign(path: &HostPath) -> Refusal {
 }
 
 /// The commands that the operator should run next.
-pub fn next_commands(hosts: &[ScheduleHost]) -> &'static str {
+pub fn next_commands(hosts: &[ScheduleHost]) -> String {
     let untested = hosts.iter().find(|(.., observed)| !observed.can_run);
     let is_continuous = untested.is_some_and(|(request, ..)| request.follower.is_some());
-    match untested.map(|(request, ..)| request.file) {
-        None => "etcdha status warns if a run fails or is overdue",
+    let commands = match untested.map(|(request, ..)| request.file) {
+        None => return format!("{} warns if a run fails or is overdue", Query::Status),
         Some(JobFile::Systemd) if is_continuous => {
             "systemctl daemon-reload && systemctl start etcdha-snapshot.service && \
              systemctl enable --now etcdha-snapshot.timer etcdha-follow.service"
@@ -431,5 +435,6 @@ pub fn next_commands(hosts: &[ScheduleHost]) -> &'static str {
              kubectl -n kube-system create job --from=cronjob/etcdha-snapshot etcdha-snapshot-first"
         }
         Some(JobFile::StaticPod) => "kubectl -n kube-system get pods -l component=etcdha-snapshot",
-    }
+    };
+    commands.to_owned()
 }

@@ -9,6 +9,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{stat, systemd};
 use etcdha_manifest::snapshot_job::is_ours;
+use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{NodeName, RefusalId};
 use etcdha_plan::{Action, Plan, SetService, Step, StopService};
 
@@ -170,11 +171,11 @@ pub fn plan_removal(hosts: &[InstalledSchedule]) -> Result<Plan, Refusal> {
         format!("remove the snapshot schedule from {}", changed.join(", "))
     };
     if hosts.iter().any(|host| !host.copies.is_empty()) {
-        plan.notes.push(
-            "For etcdha undo, each host keeps a backup of the removed credentials, which only root \
-             can read. Revoke them at the store if they must stop working."
-                .to_owned(),
-        );
+        plan.notes.push(format!(
+            "For {}, each host keeps a backup of the removed credentials, which only root \
+                 can read. Revoke them at the store if they must stop working.",
+            WorkflowRequest::Undo
+        ));
     }
     Ok(plan)
 }

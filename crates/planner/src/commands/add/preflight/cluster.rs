@@ -2,7 +2,7 @@
 
 use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::joining::ConsistencyError;
-use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId};
+use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, advice};
 
 use super::find;
 use crate::Planning;
@@ -12,7 +12,7 @@ use crate::guards::agreement::{ensure_lists_agree, flaw_refusal};
 use crate::guards::health::{
     ensure_can_add_member, ensure_no_alarm, ensure_no_loopback_peer, no_quorum,
 };
-use crate::request::AddRequest;
+use crate::request::{AddRequest, Query, WorkflowRequest};
 
 /// The maximum clock skew, in seconds. The measurement is accurate to one second. With more skew,
 /// hosts begin to disagree about the validity of certificates and leases.
@@ -27,9 +27,10 @@ pub(super) fn check_cluster_identity(facts: &Facts) -> Result<(), Refusal> {
         "{name} of the cluster file holds data of cluster {cluster}, and cluster {} answers: the file mixes two",
         facts.view.cluster_id
     );
-    let fix = format!(
-        "start {name} and check etcdha status; then keep one cluster in the file. Where that data is only left \
-         over, move it away"
+    let fix = advice!(
+        "start {name} and check {}; then keep one cluster in the file. Where that data is only \
+         left over, move it away",
+        Query::Status
     );
     Err(Refusal::new(RefusalId::TwoClusters, what, fix))
 }
@@ -160,7 +161,10 @@ pub(super) fn check_final_voter_count(
     }
     let what = "the cluster would have two voting members: both must be up for any write, which \
                 is worse than one";
-    let fix = "add two members at once: etcdha member add NAME NAME (or --allow-two)";
+    let fix = advice!(
+        "add two members at once: {} (or --allow-two)",
+        WorkflowRequest::AddTwoMembers
+    );
     Err(Refusal::new(RefusalId::TwoVoters, what, fix))
 }
 

@@ -4,13 +4,13 @@ use etcdha_inventory::PairState;
 use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::joining::{CaFileState, DataDirState, JoiningHost, PortState};
 use etcdha_manifest::is_unit_of;
-use etcdha_model::{MemberSpec, Refusal, RefusalId, bytes, shell_word};
+use etcdha_model::{Fix, MemberSpec, Refusal, RefusalId, advice, bytes, shell_word};
 use etcdha_pki::CertificateKind;
 
 use super::find;
 use crate::Planning;
 use crate::commands::add::facts::Facts;
-use crate::request::AddRequest;
+use crate::request::{AddRequest, Request};
 
 /// A joining member needs space for the database, for a snapshot of it while that is received, and
 /// for the write-ahead log (several segments of 64 MB).
@@ -71,7 +71,7 @@ fn check_data_dir(
     let directory = target.data_path(&request.spec).display();
     let what = format!("the data directory {directory} of {} {found}", target.name);
     let mut fix =
-        "etcd would start with that data instead of joining: move it away first".to_owned();
+        Fix::action("etcd would start with that data instead of joining: move it away first");
     // An etcd that still runs there would fill the directory again.
     if target.manifest.is_some() && listed.is_none() {
         let stop = match target.service {
@@ -79,9 +79,10 @@ fn check_data_dir(
             None => "move etcd.yaml out of the manifest directory",
         };
         let name = &target.name;
-        fix = format!(
-            "if {name} is a former member: etcdha node clean {name}. Otherwise {stop}; when etcd \
-             has stopped, move the data away"
+        fix = advice!(
+            "if {name} is a former member: {}. Otherwise {stop}; when etcd has stopped, move the \
+             data away",
+            Request::clean(name)
         );
     }
     Err(Refusal::new(RefusalId::DataDirOccupied, what, fix))
@@ -112,8 +113,9 @@ fn check_separate_log(
         Some(owner) if listed.is_none_or(|member| member.info.id != owner) => Err(Refusal::new(
             RefusalId::DataDirOccupied,
             format!("{path} on {name} holds the log of member {owner}"),
-            format!(
-                "if {name} is a former member: etcdha node clean {name}. Otherwise move it away"
+            advice!(
+                "if {name} is a former member: {}. Otherwise move it away",
+                Request::clean(name)
             ),
         )),
         _ => Ok(()),

@@ -13,7 +13,7 @@ pub mod successor;
 mod tests;
 
 use etcdha_inventory::nodes::{ClusterNodes, Model, NewHost, Newcomer, Newcomers, NodeFacts};
-use etcdha_model::{ClusterSpec, Refusal, RefusalId};
+use etcdha_model::{ClusterSpec, Fix, Refusal, RefusalId};
 
 use crate::Planning;
 use crate::request::NodesRequest;
@@ -66,7 +66,7 @@ pub fn compare(
 }
 
 /// Returns the refusal for something that the model has and a new master can't get.
-fn not_transferable(model: &Model, node: &NodeFacts, why: &str, fix: impl Into<String>) -> Refusal {
+fn not_transferable(model: &Model, node: &NodeFacts, why: &str, fix: impl Into<Fix>) -> Refusal {
     let new = &node.member.name;
     let old = &model.member.name;
     let what = format!("{new} can't be set up like {old}: {why}");

@@ -20,9 +20,10 @@ pub(super) fn ensure_members_can_be_asked(
 ) -> Result<(), Refusal> {
     for member in &observed.unreadable {
         if let Some(rejection) = member.rejection {
-            let mut refusal = rejected_by(member.name.as_str(), rejection, &member.error);
-            refusal.fix += "; to replace the data without asking, stop every member first";
-            return Err(refusal);
+            let refusal = rejected_by(member.name.as_str(), rejection, &member.error);
+            return Err(
+                refusal.or_else("to replace the data without asking, stop every member first")
+            );
         }
     }
     let is_majority = observed.unreadable.len() > request.spec.etcd_members().count() / 2;

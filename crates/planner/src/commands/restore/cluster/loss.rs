@@ -2,7 +2,8 @@
 
 use etcdha_formats::snapshot::history::Relation;
 use etcdha_inventory::restoring::Restoring;
-use etcdha_model::{ClusterId, Refusal, RefusalId, some_of};
+use etcdha_model::request::SnapshotRequest;
+use etcdha_model::{ClusterId, Refusal, RefusalId, advice, some_of};
 use etcdha_plan::DataReplacement;
 
 use super::ClusterRestore;
@@ -223,8 +224,11 @@ impl<'a> Comparison<'a> {
              would bring nothing back",
             self.snapshot
         );
-        let fix = "choose an earlier moment: --before-delete PREFIX, or --at TIME; or name a snapshot \
-                   that etcdha snapshot list shows";
+        let fix = advice!(
+            "choose an earlier moment: --before-delete PREFIX, or --at TIME; or name a snapshot \
+             that {} shows",
+            SnapshotRequest::List(None)
+        );
         Err(Refusal::new(RefusalId::NothingToRestore, what, fix))
     }
 }

@@ -11,6 +11,7 @@ use etcdha_plan::RestoredCluster;
 use super::{ClusterRestore, preflight};
 use crate::commands::restore::member::downgrade_note;
 use crate::findings::v2_keys;
+use crate::request::Request;
 
 pub(super) fn headline(request: &ClusterRestore, count: usize) -> String {
     let members = match count {
@@ -98,9 +99,10 @@ pub(super) fn notes(
     if !request.without.is_empty() {
         let names: Vec<_> = request.without.iter().map(ToString::to_string).collect();
         notes.push(format!(
-            "Left out for good: {}. The old etcd must never start there again; grow the cluster afterwards: \
-             etcdha member add.",
-            names.join(", ")
+            "Left out for good: {}. The old etcd must never start there again; grow the cluster \
+             afterwards: {}.",
+            names.join(", "),
+            Request::add(Vec::new())
         ));
     }
     notes.extend(super::bootstrap_guard::notes(observed));

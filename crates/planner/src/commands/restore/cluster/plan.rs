@@ -16,7 +16,7 @@ use etcdha_inventory::restoring::{ObservedApiserver, ObservedMember, Restoring};
 use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd, MemberSupervisor};
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
-use etcdha_model::{ClusterId, NodeName, Refusal, RefusalId};
+use etcdha_model::{ClusterId, NodeName, Refusal, RefusalId, advice};
 use etcdha_plan::{
     Action, ApiserverTarget, DataSwap, Plan, RestoredCluster, SetService, StageData, StartPod,
     StartService, Step, StopPod, StopService, Target, VerifyRestored, VerifyWriteThrough,
@@ -31,6 +31,7 @@ use super::stages::{
 };
 use super::{COMMAND, ClusterRestore, access, bootstrap_guard, encryption, kubelets, late_writes};
 use crate::guards::known::require_present;
+use crate::request::{Backup, SnapshotRequest};
 
 /// A plan, and the cluster that results from applying it.
 #[derive(Clone, Debug)]
@@ -62,7 +63,10 @@ pub fn plan(request: &ClusterRestore, inventory: &Inventory) -> Result<PlannedRe
     let ids = ids(&stages)?;
     let Some(expected_hash) = &observed.snapshot.expected_hash else {
         let what = format!("{}: its keys can't be read", request.snapshot.display());
-        let fix = "use another snapshot: etcdha snapshot verify shows all that is wrong";
+        let fix = advice!(
+            "use another snapshot: {} shows all that is wrong",
+            SnapshotRequest::Verify(Backup::by_default())
+        );
         return Err(Refusal::new(RefusalId::SnapshotDamaged, what, fix));
     };
     let revisions = Revisions {

@@ -8,14 +8,15 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::restoring::{ObservedApiserver, ObservedMember, Restoring, RunningMember};
 use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd, MemberSupervisor};
-use etcdha_model::some_of;
-use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, Refusal, RefusalId, bytes};
+use etcdha_model::{ClusterId, Fix, MemberId, MemberSpec, NodeName, Refusal, RefusalId, bytes};
+use etcdha_model::{advice, some_of};
 
 use super::loss::{Comparison, INITIAL_REVISION};
 use super::{ClusterRestore, DEFAULT_BUMP, access, undeclared, urls};
 use crate::commands::restore::member::RestoredIds;
 use crate::findings::v2_keys::describe as describe_v2_keys;
 use crate::loss::data::ensure_fits_quota;
+use crate::request::{Query, Request, SetupRequest, SnapshotRequest, WorkflowRequest};
 
 /// How many revisions a running cluster may write between being observed and being stopped.
 const MARGIN: i64 = 1_000_000;
@@ -90,18 +91,18 @@ fn member(request: &ClusterRestore, member: &ObservedMember) -> Result<(), Refus
         MemberSupervisor::Service { .. } if !request.spec.etcd.service.manage => return Ok(()),
         MemberSupervisor::Service { unit, .. } => {
             let what = format!("{name} has no unit {unit}.service, or it is masked");
-            let fix = format!(
-                "put it back, or write one: etcdha render systemd {name}; or leave {name} out: \
-                 --without {name}"
+            let fix = advice!(
+                "put it back, or write one: {}; or leave {name} out: --without {name}",
+                SetupRequest::RenderUnit(name.clone())
             );
             return Err(Refusal::new(RefusalId::EtcdManifestMissing, what, fix));
         }
         MemberSupervisor::Pod(FoundEtcd::One(pod)) => pod,
         MemberSupervisor::Pod(FoundEtcd::None) => {
             let what = format!("{name} has no manifest of etcd in /etc/kubernetes/manifests");
-            let fix = format!(
-                "put it back there, or write one: etcdha render static-pod {name}; or leave {name} out: \
-                 --without {name}"
+            let fix = advice!(
+                "put it back there, or write one: {}; or leave {name} out: --without {name}",
+                SetupRequest::RenderStaticPod(name.clone())
             );
             return Err(Refusal::new(RefusalId::EtcdManifestMissing, what, fix));
         }
@@ -154,7 +155,11 @@ fn ensure_files(name: &NodeName, missing: &[String]) -> Result<(), Refusal> {
         "{name} lacks files without which its etcd does not start: {}",
         missing.join(" ")
     );
-    let fix = "put them back, or issue them: etcdha certs gen; see etcdha certs check";
+    let fix = advice!(
+        "put them back, or issue them: {}; see {}",
+        SetupRequest::ISSUE,
+        Query::CheckCertificates
+    );
     Err(Refusal::new(RefusalId::FileNotInPod, what, fix))
 }
 
@@ -233,7 +238,10 @@ pub(super) fn ensure_apiservers_can_start(
             let (name, lost) = (&host.name, some_of(lost.iter().map(String::as_str)));
             let what =
                 format!("the apiserver of {name} would not start again, because it lacks {lost}");
-            let fix = "put the files back first: etcdha restore --files-only; see docs/emergency/files-lost.md";
+            let fix = advice!(
+                "put the files back first: {}; see docs/emergency/files-lost.md",
+                WorkflowRequest::RestoreFiles(None)
+            );
             return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix));
         }
     }
@@ -259,7 +267,8 @@ pub(super) fn check_quotas(
         });
     match fits {
         Err(refusal) if request.is_recovery() => Ok(Some(format!(
-            "Afterwards, run etcdha etcd defrag: {}.",
+            "Afterwards, run {}: {}.",
+            Request::DEFRAGMENT,
             refusal.what
         ))),
         fits => fits.map(|()| None),
@@ -292,16 +301,20 @@ pub(super) fn ensure_not_restored_before(
         if lost.len() == 1 { "has" } else { "have" }
     );
     let more = request.bump.saturating_add(DEFAULT_BUMP);
-    let mut fix = format!("to lose everything since then: --bump-revision {more} --mark-compacted");
+    let mut fix = Fix::action(format!(
+        "to lose everything since then: --bump-revision {more} --mark-compacted"
+    ));
     if lost.len() * 2 < observed.members.len() {
         let replace = lost
             .iter()
-            .map(|name| format!("etcdha member replace {name}"));
-        let replace = replace.collect::<Vec<_>>().join(" and ");
-        fix = format!("{fix}; to keep it: let the other members run, then {replace}");
+            .map(|name| fix.quote(WorkflowRequest::ReplaceMember((*name).to_owned())));
+        let replace = Vec::from_iter(replace).join(" and ");
+        fix = fix.or_else(format!(
+            "to keep it: let the other members run, then {replace}"
+        ));
     } else if lost.len() < observed.members.len() {
         // The others have no quorum to replace anybody with.
-        fix = format!("{fix}; to keep it: etcdha recover FILE");
+        fix = fix.or_else(advice!("to keep it: {}", WorkflowRequest::recover(&[])));
     }
     Err(Refusal::new(RefusalId::RestoredBefore, what, fix))
 }
@@ -363,10 +376,16 @@ pub(super) fn check_running_cluster(
     }
     let mut losses = Vec::from_iter(loss);
     // A snapshot that is saved beside the others would become the newest one.
-    let mut fix = "keep what it has first: etcdha snapshot save before-restore/".to_owned();
+    let mut fix = advice!(
+        "keep what it has first: {}",
+        SnapshotRequest::Save("before-restore/".into())
+    );
     if serves_v2_keys {
         losses.push(format!("its {}", describe_v2_keys(&v2_keys)));
-        fix += ", and a v2 client for the keys of that API, which no snapshot contains";
+        fix = advice!(
+            "{}, and a v2 client for the keys of that API, which no snapshot contains",
+            fix
+        );
     }
     let names: Vec<_> = others().map(|member| member.name.to_string()).collect();
     let mut what = format!(
@@ -379,10 +398,16 @@ pub(super) fn check_running_cluster(
         let source = comparison.describe_source();
         what += &format!("\nthe data would be {}", source.trim_end_matches('.'));
     }
-    fix += "; then, to replace it, repeat this command with --replace-running";
+    fix = advice!(
+        "{}; then, to replace it, repeat this command with --replace-running",
+        fix
+    );
     if request.backup.is_newest {
-        fix += ". The newest backup may have the mistake too: to choose an earlier moment, add \
-                --before-delete PREFIX or --at TIME";
+        fix = advice!(
+            "{}. The newest backup may have the mistake too: to choose an earlier moment, add \
+                --before-delete PREFIX or --at TIME",
+            fix
+        );
     }
     Err(Refusal::new(RefusalId::ClusterLives, what, fix))
 }

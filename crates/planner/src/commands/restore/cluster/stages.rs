@@ -7,7 +7,7 @@ use etcdha_inventory::restoring::{
     MemberTarget, ObservedDir, ObservedMember, ObservedSnapshot, Occupancy, Restoring,
 };
 use etcdha_inventory::supervisor::MemberSupervisor;
-use etcdha_model::{EtcdVersion, Host, MemberSpec, NodeName, PeerUrl, Refusal, RefusalId};
+use etcdha_model::{EtcdVersion, Host, MemberSpec, NodeName, PeerUrl, Refusal, RefusalId, advice};
 use etcdha_plan::{DataSwap, InitialPeer, RestoreDataDir, RestoredMember, StageData, SwapPaths};
 
 use super::plan::pod;
@@ -83,7 +83,10 @@ fn on_host(mut refusal: Refusal, observed: &Restoring, member: &ObservedMember) 
         refusal.what = format!("{}: {}", member.name, refusal.what);
         if release(observed, member).is_none() {
             refusal.what.push_str(", according to the cluster file");
-            refusal.fix = format!("correct etcd.version there, or {}", refusal.fix);
+            return refusal.with_fix(advice!(
+                "correct etcd.version there, or {}",
+                refusal.advice()
+            ));
         }
     }
     refusal
@@ -270,10 +273,12 @@ pub(super) fn ensure_free_space(
             continue;
         }
         let (_, seen) = member_restore(request, observed, member, &ids.cluster.to_string())?;
-        member::check_free_space(&seen, snapshot).map_err(|refusal| Refusal {
-            what: format!("{}: {}", member.name, refusal.what),
-            fix: "free up space there: the new data is made beside the old".to_owned(),
-            ..refusal
+        member::check_free_space(&seen, snapshot).map_err(|refusal| {
+            Refusal::new(
+                refusal.id,
+                format!("{}: {}", member.name, refusal.what),
+                "free up space there: the new data is made beside the old",
+            )
         })?;
     }
     Ok(())

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_inventory::repairing::{CaFile, Repairing};
-use etcdha_model::{ClusterId, ClusterSpec, NodeName, Refusal, RefusalId, some_of};
+use etcdha_model::{ClusterId, ClusterSpec, NodeName, Refusal, RefusalId, advice, some_of};
 use etcdha_plan::{InitFiles, Plan, Step, Transient};
 use external::ExternalRepair;
 pub use masters::KubeadmModel;
@@ -31,6 +31,7 @@ use super::disk::Disk;
 use crate::guards::known::require_present;
 use crate::loss::data::ensure_last_used;
 use crate::loss::lost_files::{COMMAND, Losses, QUORUM_PAUSES};
+use crate::request::{Backup, SnapshotRequest, WorkflowRequest};
 use crate::simulator::predict;
 
 /// The parameters of a repair of lost files.
@@ -158,7 +159,10 @@ impl Repair {
             return Err(not_available(first, &what, self.request.backup.is_some()));
         }
         let what = format!("{first} needs {what}, which is not on this machine");
-        let fix = "put it there; etcdha snapshot extract gets it from a backup";
+        let fix = advice!(
+            "put it there; {} gets it from a backup",
+            SnapshotRequest::Extract
+        );
         Err(Refusal::new(RefusalId::SharedFileMissing, what, fix))
     }
 
@@ -279,11 +283,12 @@ impl Repair {
 
     /// What to report if the cluster does not work afterwards. It may work all the same, with members
     /// whose hosts were not read.
-    pub fn quorum_problem(&self) -> Option<&'static str> {
-        self.stays_without_quorum().then_some(
-            "too few members are known to run for a quorum, so those that were repaired could not \
-             be tried; fix: start the others, or if their data is lost, run etcdha recover",
-        )
+    pub fn quorum_problem(&self) -> Option<String> {
+        self.stays_without_quorum().then_some(format!(
+            "too few members are known to run for a quorum, so those that were repaired \
+                 could not be tried; fix: start the others, or if their data is lost, run {}",
+            WorkflowRequest::recover(&[])
+        ))
     }
 
     fn stays_without_quorum(&self) -> bool {
@@ -319,9 +324,10 @@ impl Repair {
             && !self.external.restores(key);
         stays_lost.then(|| {
             format!(
-                "The key of etcd's CA is not at {}, and is not put back, so no certificate can be \
-                 renewed. To get it from a backup, run etcdha snapshot extract.",
-                key.shown.display()
+                "The key of etcd's CA is not at {}, and is not put back, so no certificate can \
+                 be renewed. To get it from a backup, run {}.",
+                key.shown.display(),
+                SnapshotRequest::Extract
             )
         })
     }
@@ -332,13 +338,16 @@ fn not_available(host: &NodeName, what: &str, has_backup: bool) -> Refusal {
     let (sources, fix) = if has_backup {
         (
             "neither another host nor the backup has",
-            "name another backup, or put your own copy back",
+            "name another backup, or put your own copy back".into(),
         )
     } else {
         (
             "no other host has",
-            "name a backup that was saved with a recipient: etcdha restore BACKUP --identity FILE \
-             --files-only; without one, see docs/emergency/files-lost.md",
+            advice!(
+                "name a backup that was saved with a recipient: {}; without one, see \
+                 docs/emergency/files-lost.md",
+                WorkflowRequest::RestoreFiles(Some(Backup::with_files()))
+            ),
         )
     };
     let what = format!("{host} needs {what}, which {sources}");

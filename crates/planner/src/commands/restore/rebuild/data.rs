@@ -8,7 +8,7 @@ use etcdha_inventory::rebuilding::{KeptData, Rebuilding};
 use etcdha_inventory::remains::RebuildMarker;
 use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_manifest::etcd_declared::{QUOTA_FLAG, declared_settings};
-use etcdha_model::{ClusterId, ClusterSpec, MemberSpec, Refusal, RefusalId, Topology};
+use etcdha_model::{ClusterId, ClusterSpec, MemberSpec, Refusal, RefusalId, Topology, advice};
 use etcdha_plan::{InitialPeer, MARK, RestoreMark, Step};
 use jiff::Timestamp;
 
@@ -18,6 +18,7 @@ use crate::commands::restore::disk::Disk;
 use crate::commands::restore::member::{self as restore, MemberRestore, RequestedOwner};
 use crate::guards::known::not_collected;
 use crate::loss::data::ensure_fits_quota;
+use crate::request::WorkflowRequest;
 
 /// The least distance between the snapshot's revision and the first new one, as etcd recommends.
 const MIN_BUMP: i64 = 1_000_000_000;
@@ -59,8 +60,10 @@ pub(super) fn decide(
     if let Some(earlier) = &lost.marker {
         if lost.needs_snapshot() && earlier.snapshot_sha256 != facts.snapshot.sha256 {
             let what = "an interrupted restore has put the data of another snapshot on the hosts";
-            let fix =
-                "repeat it with that snapshot: etcdha resume; or empty etcd's data directories";
+            let fix = advice!(
+                "repeat it with that snapshot: {}; or empty etcd's data directories",
+                WorkflowRequest::Resume
+            );
             return Err(Refusal::new(RefusalId::RestoredBefore, what, fix));
         }
         return Ok(earlier.clone());

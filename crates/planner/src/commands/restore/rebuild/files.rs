@@ -10,13 +10,16 @@ use etcdha_inventory::backup_files::{
 use etcdha_inventory::repairing::CaFile;
 use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_inventory::{Inventory, MANIFEST_DIR};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, counted, some_of};
+use etcdha_model::{
+    ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, advice, counted, some_of,
+};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::Step;
 
 use super::{RebuildRequest, facts_of};
 use crate::commands::restore::disk::{Disk, to_put};
 use crate::commands::restore::old_master::incomplete;
+use crate::request::SnapshotRequest;
 
 /// Refuses a backup that lacks something. `encryption_keys` are those that its values name.
 ///
@@ -189,7 +192,8 @@ pub(super) fn foreign_pods(backup: &OpenedFiles) -> Option<String> {
     (!names.is_empty()).then(|| {
         format!(
             "The old master had more static pods, which are not put back: {names}. If the API \
-             needs one, get it with etcdha snapshot extract, and put it on the new masters first."
+             needs one, get it with {}, and put it on the new masters first.",
+            SnapshotRequest::Extract
         )
     })
 }
@@ -210,9 +214,10 @@ fn ensure_sockets(
                 "the backup's control plane uses the socket {}, which {name} lacks",
                 socket.display()
             );
-            let fix = format!(
-                "start the program that serves it, such as a KMS plugin, on {name}; if that was a \
-                 static pod, put its manifest there: etcdha snapshot extract gets it"
+            let fix = advice!(
+                "start the program that serves it, such as a KMS plugin, on {name}; if that was \
+                 a static pod, put its manifest there: {} gets it",
+                SnapshotRequest::Extract
             );
             return Err(Refusal::new(RefusalId::MasterNotReproducible, what, fix));
         }

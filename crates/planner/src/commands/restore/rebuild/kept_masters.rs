@@ -6,7 +6,7 @@ use etcdha_inventory::backup_files::KUBERNETES_SIGNER;
 use etcdha_inventory::rebuilding::KeptMaster;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_manifest::patch::{Edit, patch};
-use etcdha_model::{NodeName, Refusal, RefusalId};
+use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 use etcdha_plan::{Action, FileExpectation, Starter, Step, WaitApi, WriteFile};
 
 use super::{RebuildRequest, facts_of};
@@ -14,6 +14,7 @@ use crate::commands::apply::clients::api_of;
 use crate::commands::restore::disk::Disk;
 use crate::guards::known::not_collected;
 use crate::member_files::MANIFEST_MODE;
+use crate::request::SnapshotRequest;
 
 fn kept<'a>(inventory: &'a Inventory, name: &NodeName) -> Result<&'a KeptMaster, Refusal> {
     let found = facts_of(inventory)?.kept_masters.get(name);
@@ -55,8 +56,11 @@ pub(super) fn check(request: &RebuildRequest, inventory: &Inventory) -> Result<(
         {
             let what =
                 format!("the apiserver of {name} lacks the key {key}, which the backup needs");
-            let fix = "put that key back into the encryption configuration on every master; \
-                       etcdha snapshot extract gets the old configuration";
+            let fix = advice!(
+                "put that key back into the encryption configuration on every master; {} gets \
+                 the old configuration",
+                SnapshotRequest::Extract
+            );
             return Err(Refusal::new(RefusalId::EncryptionKeyMissing, what, fix));
         }
     }

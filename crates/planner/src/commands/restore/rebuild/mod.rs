@@ -36,6 +36,7 @@ use super::disk::Disk;
 use crate::commands::apply::external_etcd;
 use crate::commands::apply::stage::of_steps;
 use crate::guards::known::{not_collected, require_present};
+use crate::request::WorkflowRequest;
 
 /// What has been decided before the first change, and holds for all phases.
 pub struct Rebuild {
@@ -248,11 +249,11 @@ impl Rebuild {
                  manager and scheduler are ended."
                     .to_owned(),
             );
-            lines.push(
-                "Once the first master serves, the rest is planned as by etcdha apply, and the \
-                 workers are pointed at the new masters."
-                    .to_owned(),
-            );
+            lines.push(format!(
+                "Once the first master serves, the rest is planned as by {}, and the workers \
+                     are pointed at the new masters.",
+                WorkflowRequest::Apply
+            ));
         }
         lines
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use etcdha_inventory::rebuilding::{FormerPort, TcpProbeResult};
-use etcdha_model::{Host, MemberSpec, PeerUrl, Refusal, RefusalId, some_of};
+use etcdha_model::request::WorkflowRequest;
+use etcdha_model::{Host, MemberSpec, PeerUrl, Refusal, RefusalId, advice, some_of};
 
 use super::RebuildRequest;
 use super::cluster_file::former_members;
@@ -74,9 +75,10 @@ pub fn ensure_silent(answers: &[(FormerPort, TcpProbeResult)]) -> Result<Option<
     {
         if *answer == TcpProbeResult::Open {
             let what = format!("{program} answers at port {port} of {host} ({address})");
-            let fix = format!(
-                "if {host} is to go, switch it off; otherwise keep it in the cluster file, and run \
-                 etcdha recover, which may lose nothing"
+            let fix = advice!(
+                "if {host} is to go, switch it off; otherwise keep it in the cluster file, and \
+                 run {}, which may lose nothing",
+                WorkflowRequest::recover(&[])
             );
             return Err(Refusal::new(RefusalId::OldMasterServes, what, fix));
         }

@@ -23,6 +23,7 @@ use crate::guards::next_start::ensure_restart_keeps_members;
 use crate::loss::data::{ensure_last_used, ensure_one_cluster, is_removed, latest_membership};
 use crate::loss::lost_files::ExternalMember;
 use crate::member_files::supervisor_file;
+use crate::request::{Request, WorkflowRequest};
 
 /// The members that get files, or that have to be started.
 #[derive(Default)]
@@ -112,9 +113,11 @@ impl ExternalRepair {
                     cluster,
                 }),
                 None => self.problems.push(format!(
-                    "{name} is left alone, because it has no log in {}; fix: if that is lost, run \
-                     etcdha member replace {name}, or without a quorum etcdha recover",
-                    start.setup.log_dir(spec, name).display()
+                    "{name} is left alone, because it has no log in {}; fix: if that is lost, \
+                     run {}, or without a quorum {}",
+                    start.setup.log_dir(spec, name).display(),
+                    Request::replace(name),
+                    WorkflowRequest::recover(&[])
                 )),
             }
         }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcdha_model::{ClientUrl, NodeName, Topology};
+use crate::{ClientUrl, NodeName, Topology};
 
 /// The parameters of `apiserver repoint`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +19,12 @@ pub struct RepointRequest {
     pub moved: Option<NodeName>,
     /// True if the operator accepts another cluster that holds the same data.
     pub migrate: bool,
+}
+
+impl Default for RepointRequest {
+    fn default() -> Self {
+        Self::new(ServerSelection::LocalFirst)
+    }
 }
 
 impl RepointRequest {

@@ -1,7 +1,9 @@
 //! The requests that issue, renew and rotate certificates.
 
-use etcdha_model::NodeName;
 use jiff::SignedDuration;
+
+use super::command::{Line, line};
+use crate::NodeName;
 
 /// An empty list of names stands for all nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,12 +25,28 @@ pub enum CertificateRequest {
 }
 
 impl CertificateRequest {
-    pub(crate) const RENEW_ALL: Self = Self::RenewAll {
+    pub const RENEW_ALL: Self = Self::RenewAll {
         names: Vec::new(),
         within: None,
     };
 
-    pub(crate) fn issue(names: Vec<NodeName>, existing: Existing) -> Self {
+    pub const RENEW: Self = Self::issue(Vec::new(), Existing::Renew);
+    pub const RENEW_WITH_NEW_KEYS: Self = Self::Issue {
+        names: Vec::new(),
+        request: IssueRequest {
+            existing: Existing::Renew,
+            new_keys: true,
+        },
+    };
+    pub const ISSUE_MISSING: Self = Self::issue(Vec::new(), Existing::Keep);
+    pub const RENEW_CA: Self = Self::RenewCa { validity: None };
+    pub const ROTATE_CA: Self = Self::RotateCa(RotateOptions {
+        for_peers: false,
+        keep_old: false,
+        allow_other_clients: false,
+    });
+
+    pub const fn issue(names: Vec<NodeName>, existing: Existing) -> Self {
         let request = IssueRequest {
             existing,
             new_keys: false,
@@ -36,40 +54,32 @@ impl CertificateRequest {
         Self::Issue { names, request }
     }
 
-    /// Returns the command line. None of its words has a space.
-    pub(super) fn command_line(&self) -> String {
-        let listed =
-            |names: &[NodeName]| String::from_iter(names.iter().map(|name| format!(" {name}")));
-        let flag = |is_set: bool, name: &'static str| if is_set { name } else { "" };
+    pub(super) fn line(&self) -> Line {
         match self {
             Self::Issue { names, request } => {
-                let (verb, flags) = match request.existing {
-                    Existing::Keep => ("gen", " --on hosts"),
-                    Existing::ReplaceInvalid => ("gen", " --on hosts --force"),
-                    Existing::Renew => ("renew", ""),
-                    Existing::RenewInvalid => ("renew", " --within 0d"),
+                let start = match request.existing {
+                    Existing::Keep | Existing::ReplaceInvalid => line("certs gen")
+                        .values(names)
+                        .option("--on", ["hosts"])
+                        .flag("--force", request.existing == Existing::ReplaceInvalid),
+                    Existing::Renew => line("certs renew").values(names),
+                    Existing::RenewInvalid => {
+                        line("certs renew").values(names).option("--within", ["0d"])
+                    }
                 };
-                let new_key = flag(request.new_keys, " --new-key");
-                format!("certs {verb}{}{flags}{new_key}", listed(names))
+                start.flag("--new-key", request.new_keys)
             }
-            Self::RenewAll { names, within } => {
-                let within = within.map(|days| format!(" --within {days}d"));
-                format!(
-                    "certs renew --all{}{}",
-                    listed(names),
-                    within.unwrap_or_default()
-                )
-            }
-            Self::RenewCa { validity } => {
-                let validity = validity.map(|length| format!(" --validity {}h", length.as_hours()));
-                format!("certs renew-ca{}", validity.unwrap_or_default())
-            }
-            Self::RotateCa(options) => format!(
-                "certs rotate-ca{}{}{}",
-                flag(options.for_peers, " --peers"),
-                flag(options.keep_old, " --keep-old"),
-                flag(options.allow_other_clients, " --allow-other-clients"),
+            Self::RenewAll { names, within } => line("certs renew --all")
+                .values(names)
+                .option("--within", within.map(|days| format!("{days}d"))),
+            Self::RenewCa { validity } => line("certs renew-ca").option(
+                "--validity",
+                validity.map(|length| format!("{}h", length.as_hours())),
             ),
+            Self::RotateCa(options) => line("certs rotate-ca")
+                .flag("--peers", options.for_peers)
+                .flag("--keep-old", options.keep_old)
+                .flag("--allow-other-clients", options.allow_other_clients),
         }
     }
 }

@@ -1,12 +1,10 @@
 //! The requests that change the members.
 
-use etcdha_model::NodeName;
-use etcdha_plan::{Action, WriteFile};
-
 use super::PromoteRequest;
+use crate::{ApiserverUrl, NodeName};
 
 /// The parameters of `member add`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddRequest {
     /// The members to add, in order.
     pub names: Vec<NodeName>,
@@ -33,7 +31,7 @@ impl AddRequest {
 }
 
 /// Options for the members that are already running.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExistingMembers {
     /// Lint rules whose errors are accepted.
     pub ignore_lint: Vec<String>,
@@ -48,7 +46,7 @@ pub struct ExistingMembers {
 }
 
 /// What `apply` knows about the restart beyond what can be facts.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestartInApply {
     /// True if the earlier phases have not run yet, so that the new masters are still missing.
     pub is_prediction: bool,
@@ -60,13 +58,19 @@ pub struct RestartInApply {
 
 /// Points a master's kubelet at another apiserver for a while. A kubelet starts no static pod while
 /// its apiserver hangs, which that does without its only etcd member.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KubeletRedirect {
     pub node: NodeName,
-    /// What to do there before its member restarts.
-    pub before: [Action; 2],
-    /// What to do there afterwards.
-    pub after: [Action; 2],
+    /// The name of its Node.
+    pub node_name: String,
+    /// The master whose credentials etcdha uses to ask the apiservers.
+    pub admin: NodeName,
+    /// The server that the kubelet has before and afterwards.
+    pub usual: ApiserverUrl,
+    /// The master's own apiserver.
+    pub own: ApiserverUrl,
+    /// The server that the kubelet has meanwhile.
+    pub other: ApiserverUrl,
 }
 
 /// The parameters of `member remove`.
@@ -87,15 +91,4 @@ impl RemoveRequest {
             ..Self::default()
         }
     }
-}
-
-/// The parameters of `member update`. It is planned with the cluster file as that will be.
-#[derive(Clone, Debug)]
-pub struct UpdateRequest {
-    /// The member's node.
-    pub name: NodeName,
-    /// The edit of the cluster file, if that does not have the address yet.
-    pub declaration: Option<WriteFile>,
-    /// The lint rules whose errors on a running member are accepted.
-    pub ignore_lint: Vec<String>,
 }
