@@ -1,0 +1,304 @@
+//! Follows a node's units, manifests and kubeconfigs to the files that they name, and reads each.
+
+mod control_plane;
+mod member;
+mod node;
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+
+use etcdha_clients::apiserver::Kubeconfig;
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::{FoundService, find_service};
+use etcdha_host::{probe, stat};
+use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
+use etcdha_inventory::programs::{Service, ServiceRole};
+use etcdha_model::{Host, Role, file_text};
+use etcdha_pki::inspect::{self, CertificateFacts, covers, first_certificate};
+use etcdha_plan::FileExpectation;
+use zeroize::Zeroizing;
+
+use super::{Subject, contents};
+
+const PACKAGED_UNITS: &str = "/usr/lib/systemd/system";
+pub(super) const CONTAINERD_CONFIG: &str = "/etc/containerd/config.toml";
+
+struct Listing<'a> {
+    subject: &'a Subject<'a>,
+    files: Vec<NeededFile>,
+    /// The CAs that have been read so far.
+    authorities: Vec<CertificateFacts>,
+}
+
+/// A file that several programs read is listed for the first of them.
+pub(super) fn observe(
+    subject: &Subject<'_>,
+    services: &[Service],
+) -> Result<Vec<NeededFile>, FileError> {
+    let mut listing = Listing {
+        subject,
+        files: Vec::new(),
+        authorities: Vec::new(),
+    };
+    let has = |role| services.iter().any(|service| service.role == role);
+    let has_other_runtime =
+        has(ServiceRole::Runtime) && services.iter().all(|it| it.name != "containerd");
+    if subject.has_joined && !has_other_runtime {
+        listing.add_containerd()?;
+    }
+    if subject.has_joined {
+        listing.add_kubelet()?;
+    }
+    if subject.member.roles.contains(&Role::Etcd) {
+        listing.add_member()?;
+    }
+    if subject.member.roles.contains(&Role::ControlPlane) {
+        listing.add_control_plane()?;
+    }
+    Ok(listing.files)
+}
+
+impl Listing<'_> {
+    fn exists(&self, path: impl AsRef<Path>) -> Result<bool, FileError> {
+        stat::exists(self.subject.node.path(path))
+    }
+
+    fn is_listed(&self, path: &Path) -> bool {
+        self.files.iter().any(|file| file.path == path)
+    }
+
+    /// Reads a text file. `examine` is given contents that are neither empty nor zeros.
+    fn add(
+        &mut self,
+        mut file: NeededFile,
+        examine: impl FnOnce(&[u8], &mut NeededFile),
+    ) -> Result<(), FileError> {
+        if self.is_listed(&file.path) {
+            return Ok(());
+        }
+        let node = &self.subject.node;
+        match stat::at(node.path(&file.path))? {
+            None => file.damage = Some(Damage::Missing),
+            Some(found) if found.kind != stat::FileKind::File => return Ok(()),
+            Some(_) => {
+                let bytes = Zeroizing::new(node.read(&file.path)?.unwrap_or_default());
+                if let FileExpectation::Sha256 { hash } = FileExpectation::of(&bytes) {
+                    file.sha256 = Some(hash);
+                }
+                file.damage = contents::of_text(&bytes);
+                if file.damage.is_none() {
+                    examine(&bytes, &mut file);
+                }
+            }
+        }
+        self.files.push(file);
+        Ok(())
+    }
+
+    fn add_text(
+        &mut self,
+        file: NeededFile,
+        examine: impl FnOnce(&[u8]) -> Option<Damage>,
+    ) -> Result<(), FileError> {
+        self.add(file, |bytes, file| file.damage = examine(bytes))
+    }
+
+    /// Adds a file that the program does without if it is missing or empty.
+    fn add_optional(
+        &mut self,
+        file: NeededFile,
+        examine: impl FnOnce(&[u8]) -> Option<Damage>,
+    ) -> Result<(), FileError> {
+        self.add_text(file, examine)?;
+        let is_absent =
+            |file: &mut NeededFile| matches!(file.damage, Some(Damage::Missing | Damage::Empty));
+        self.files.pop_if(is_absent);
+        Ok(())
+    }
+
+    fn add_keys(
+        &mut self,
+        path: &Path,
+        program: &str,
+        kind: FileKind,
+        trust: Option<Trust>,
+    ) -> Result<(), FileError> {
+        let mut authorities = std::mem::take(&mut self.authorities);
+        let added = self.add(NeededFile::new(path, program, kind), |bytes, file| {
+            if file.kind == FileKind::Authority {
+                authorities.extend(inspect::read(bytes).certificates().cloned());
+            }
+            let is_leaf = matches!(
+                file.kind,
+                FileKind::Certificate | FileKind::CertificateWithKey
+            );
+            file.trust =
+                trust.filter(|_| !is_leaf || !contents::has_unknown_signer(bytes, &authorities));
+            match contents::keys_in(bytes, &file.kind, &authorities) {
+                Ok(keys) => file.keys = keys,
+                Err(damage) => file.damage = Some(damage),
+            }
+        });
+        self.authorities = authorities;
+        added
+    }
+
+    fn add_pair(
+        &mut self,
+        certificate: &Path,
+        key: &Path,
+        program: &str,
+        trust: Option<Trust>,
+    ) -> Result<(), FileError> {
+        self.add_keys(certificate, program, FileKind::Certificate, trust)?;
+        self.add_keys(
+            key,
+            program,
+            FileKind::PrivateKey(certificate.to_owned()),
+            None,
+        )
+    }
+
+    /// Adds a kubeconfig, and returns the files that it names.
+    fn add_kubeconfig(&mut self, path: &Path, program: &str) -> Result<Vec<PathBuf>, FileError> {
+        let named = RefCell::new(Vec::new());
+        let (host, authorities) = (self.subject.node.host.clone(), self.authorities.clone());
+        self.add(
+            NeededFile::new(path, program, FileKind::Kubeconfig),
+            |bytes, file| {
+                let text = Zeroizing::new(file_text(bytes));
+                let note = |path: &Path| {
+                    named.borrow_mut().push(path.to_owned());
+                    Ok::<_, Infallible>(Vec::new())
+                };
+                let parsed = Kubeconfig::parse(&text, path.parent().unwrap_or(path));
+                let credentials = match parsed.and_then(|it| it.credentials(&host, note)) {
+                    Ok(credentials) => credentials,
+                    Err(_) if text.contains("insecure-skip-tls-verify") => return,
+                    Err(error) => return file.damage = Some(contents::unusable(bytes, error)),
+                };
+                let has_other_login = ["exec:", "auth-provider:", "tokenFile:"]
+                    .iter()
+                    .any(|it| text.contains(it));
+                if !credentials.has_identity() && !has_other_login {
+                    file.damage = Some(contents::unusable(bytes, "it has no credentials"));
+                }
+                let mut parts = vec![(&credentials.ca[..], FileKind::Authority)];
+                if let Some((certificate, key)) = &credentials.identity {
+                    parts.push((certificate, FileKind::Certificate));
+                    parts.push((&key.pem, FileKind::PrivateKey(path.to_owned())));
+                }
+                for (part, kind) in parts.iter().filter(|(part, _)| !part.is_empty()) {
+                    match contents::keys_in(part, kind, &authorities) {
+                        Ok(keys) => file.keys.extend(keys),
+                        Err(damage) => file.damage = Some(damage),
+                    }
+                }
+                file.trust = (!credentials.ca.is_empty()).then_some(Trust::Kubernetes);
+            },
+        )?;
+        Ok(named.into_inner())
+    }
+
+    fn add_program(&mut self, path: &Path, program: &str) -> Result<(), FileError> {
+        if !path.is_absolute() {
+            return Ok(());
+        }
+        let on_host = self.subject.node.path(path);
+        let damage = match stat::at(&on_host)? {
+            None => Some(Damage::Missing),
+            Some(found) if found.mode & 0o111 == 0 => {
+                Some(Damage::Invalid("it is not executable".to_owned()))
+            }
+            Some(found) => contents::of_program(&files::read_part(&on_host, 0, 64)?, found.size),
+        };
+        self.files.push(NeededFile {
+            damage,
+            ..NeededFile::new(path, program, FileKind::Program)
+        });
+        Ok(())
+    }
+
+    /// Adds a unit with its drop-ins, its files of variables and its program.
+    fn add_service(
+        &mut self,
+        found: &FoundService,
+        program: &str,
+        kind: &FileKind,
+    ) -> Result<(), FileError> {
+        let file = |path: &Path| NeededFile::new(path, program, kind.clone());
+        self.add_text(file(&found.path), |bytes| {
+            let text = file_text(bytes);
+            let is_whole =
+                text.contains("ExecStart") && (text.ends_with('\n') || text.contains("[Install]"));
+            (!is_whole && !text.contains("[Install]")).then_some(Damage::CutShort)
+        })?;
+        for part in found.service.unit_files.iter().skip(1) {
+            self.add_optional(file(&part.path), contents::of_variables)?;
+        }
+        for part in &found.service.files {
+            self.add_optional(file(&part.path), contents::of_variables)?;
+        }
+        for path in &found.missing_files {
+            self.add_text(file(Path::new(path)), |_| None)?;
+        }
+        // A damaged unit may name anything.
+        let is_sound = self
+            .files
+            .iter()
+            .all(|it| it.program != program || it.damage.is_none());
+        match found.service.command().first().filter(|_| is_sound) {
+            Some(path) => self.add_program(Path::new(path), program),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds the unit of a package, and returns its service if it has one.
+    fn add_packaged_service(&mut self, program: &str) -> Result<Option<FoundService>, FileError> {
+        let unit = format!("{program}.service");
+        let found = find_service(&self.subject.node, Path::new(&unit))?;
+        match &found {
+            Some(found) => self.add_service(found, program, &FileKind::CommonSettings)?,
+            // A unit that is masked has a file, and its service is reported as stopped.
+            None if self.exists(Path::new("/usr/bin").join(program))? => {
+                let path = Path::new(PACKAGED_UNITS).join(unit);
+                self.add_text(
+                    NeededFile::new(path, program, FileKind::CommonSettings),
+                    |_| None,
+                )?;
+            }
+            None => {}
+        }
+        Ok(found)
+    }
+
+    /// Marks a manifest that names an address which neither this host nor its certificate has.
+    fn check_address(
+        &mut self,
+        manifest: &Path,
+        address: std::net::IpAddr,
+        certificate: Option<&Path>,
+    ) -> Result<(), FileError> {
+        let Subject { member, node, .. } = self.subject;
+        let Some(certificate) =
+            certificate.filter(|_| member.addresses().all(|own| own != address))
+        else {
+            return Ok(());
+        };
+        let leaf = first_certificate(&node.read(certificate)?.unwrap_or_default());
+        let is_foreign = leaf.is_ok_and(|leaf| {
+            !covers(&leaf, &Host::Ip(address)) && covers(&leaf, &Host::Ip(member.address))
+        }) && !probe::can_listen(&node.host, address)?;
+        if let Some(file) = self
+            .files
+            .iter_mut()
+            .find(|file| file.path == manifest)
+            .filter(|_| is_foreign)
+        {
+            file.damage
+                .get_or_insert(Damage::OfAnotherHost(address.to_string()));
+        }
+        Ok(())
+    }
+}
