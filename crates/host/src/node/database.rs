@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use etcdha_formats::datadir::bolt::{BoltError, Image, ReadAt};
+use etcdha_formats::datadir::schema::MemberJson;
 use etcdha_formats::snapshot::StoredCluster;
 
 use super::{HostFile, Node};
 use crate::files::{self, FileError};
-use crate::stat;
+use crate::{HostPath, stat};
 
 /// A database that is being written may reuse a page between two reads.
 const READ_ATTEMPTS: usize = 5;
@@ -23,15 +24,27 @@ impl Node {
         if !stat::is_file(&path)? {
             return Ok(None);
         }
-        let read = || {
-            HostFile::parse(&path, |file| {
-                StoredCluster::read(&Image::open(file).ok()?).ok()
-            })
-        };
-        (0..READ_ATTEMPTS)
-            .find_map(|_| read().transpose())
-            .transpose()
+        read_database(&path, |image| StoredCluster::read(image).ok())
     }
+}
+
+/// Returns the members that a database lists, or `None` if it is missing or damaged. This works while
+/// etcd is down.
+///
+/// # Errors
+/// The host can't be reached.
+pub fn members_in(path: &HostPath) -> Result<Option<Vec<MemberJson>>, FileError> {
+    read_database(path, |image| StoredCluster::members_in(image).ok())
+}
+
+fn read_database<T>(
+    path: &HostPath,
+    parse: impl Fn(&Image<HostFile>) -> Option<T>,
+) -> Result<Option<T>, FileError> {
+    let read = || HostFile::parse(path, |file| parse(&Image::open(file).ok()?));
+    (0..READ_ATTEMPTS)
+        .find_map(|_| read().transpose())
+        .transpose()
 }
 
 /// Describes damage that keeps a member on this machine from starting. It reads the whole database.

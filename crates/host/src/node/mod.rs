@@ -12,7 +12,7 @@ mod user_path;
 mod v2_keys;
 
 pub use account::{Account, find_account};
-pub use database::find_damage;
+pub use database::{find_damage, members_in};
 pub use host_file::HostFile;
 pub use managed::{
     ClientWrites, DataDirState, HOST_STATE, Node, backup_name, read_client_writes, receipts_on,

@@ -9,6 +9,7 @@ use etcdha_formats::datadir::bolt::ReadAt;
 use etcdha_formats::datadir::wal::{LogEnd, log_end};
 use etcdha_host::HostPath;
 use etcdha_host::files::{self, FileError};
+use etcdha_host::node::members_in;
 use etcdha_host::node::{HostFile, Node};
 use etcdha_inventory::recovering::{RecoveryObservation, Survivor};
 use etcdha_inventory::supervisor::MemberFiles;
@@ -21,7 +22,6 @@ use crate::Cluster;
 use crate::hosts::etcd_setup::unit as etcd_unit;
 use crate::hosts::identity;
 use crate::hosts::installed::locate_member;
-use crate::hosts::stored_members::members_in;
 
 /// How long a log is watched for growth. Kubernetes renews its leases more often than this.
 const GROWTH_WINDOW: Duration = Duration::from_secs(10);

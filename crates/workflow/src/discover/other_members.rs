@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterView, Credentials, MemberInfo, observe_all};
 use etcdha_formats::datadir::DATABASE;
+use etcdha_host::node::members_in;
 use etcdha_host::probe::resolve;
 use etcdha_host::{Host, HostPath, Hosts, parallel_map};
 use etcdha_inventory::matching::MatchBy;
@@ -20,7 +21,6 @@ use super::merge::absorb_member;
 use super::overrides::Overrides;
 use super::urls::other_host;
 use crate::hosts::etcd_access::{AccessRequest, cluster_access};
-use crate::hosts::stored_members::members_in;
 use crate::{Cluster, ssh};
 
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,4 +16,3 @@ pub(crate) mod kubelet;
 pub(crate) mod pod_files;
 pub mod program;
 pub(crate) mod shared_address;
-pub(crate) mod stored_members;

@@ -9,9 +9,8 @@ use etcdha_formats::datadir::bolt::{BoltError, Bucket, Entries, Image};
 use etcdha_formats::datadir::schema::{BucketName, RevisionKey};
 use etcdha_formats::snapshot::verify::{self, Severity, verify_contents};
 use etcdha_host::files;
+use etcdha_host::node::members_in;
 use etcdha_inventory::recovering::Database;
-
-use crate::hosts::stored_members::members_in;
 
 /// Examines a copy. The error says why it is unusable.
 pub(super) fn examine(path: &Path) -> Result<Database, String> {

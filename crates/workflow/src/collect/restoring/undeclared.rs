@@ -11,6 +11,7 @@ use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::datadir::schema::MemberJson;
 use etcdha_host::files::FileError;
+use etcdha_host::node::members_in;
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_inventory::restoring::{ObservedMember, SnapshotOrigin, UndeclaredMember};
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, EtcdUrl, Host};
@@ -19,7 +20,6 @@ use tokio::task::JoinSet;
 
 use super::ClusterRestoreRequest;
 use crate::Cluster;
-use crate::hosts::stored_members::members_in;
 
 /// Timeout of one connection attempt: a member that serves clients accepts immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
