@@ -40,7 +40,6 @@ pub(super) fn load_optional(session: &Session) -> Result<Option<Cluster>, CliErr
 pub(super) fn connect(spec: ClusterSpec, session: &Session) -> Cluster {
     let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
     let cluster = Cluster::connect(spec, ssh, hosts.clone());
-    session.report_uploads();
     for member in cluster.members.iter().filter(|member| !member.is_worker()) {
         if let Some(error) = cluster.host(member).login_error() {
             session
@@ -82,7 +81,6 @@ pub(super) fn connect_host(name: &str, session: &Session) -> Result<Host, CliErr
 pub(super) fn connect_hosts(names: &[String], session: &Session) -> Result<Vec<Host>, CliError> {
     let (_, connections) = session.ssh();
     let hosts = parallel_map(names, |name| connections.connect(&named_target(name)));
-    session.report_uploads();
     let failed = hosts.iter().filter_map(Host::login_error);
     let failed = failed.map(|error| CliError::failed(error.what.clone()).fix(&error.fix));
     CliError::all(failed).map_or(Ok(hosts), Err)

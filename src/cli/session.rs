@@ -43,7 +43,7 @@ impl Session {
             request_timeout: invocation.timeout,
             run: self.run.resume(invocation, state),
             connections: self.connections.clone(),
-            ends_connections: true,
+            ends_connections: self.ends_connections,
         }
     }
 
@@ -85,11 +85,20 @@ impl Session {
     /// The ssh client and its connections. The first call decides which program is the client.
     pub(super) fn ssh_with(&self, command: Option<String>) -> &(Arc<Ssh>, Hosts) {
         let connections = self.connections.get_or_init(|| {
-            let ssh = Arc::new(Ssh::new(SshOptions {
+            let flags = self.flags.clone();
+            let report = move |host: &str, directory: &str| {
+                Output::new(flags.output, flags.quiet, flags.color).note(format!(
+                    "{host}: copied etcdha to {}; `{}` removes it",
+                    sanitize(directory),
+                    SetupRequest::CleanHosts
+                ));
+            };
+            let ssh = Ssh::new(SshOptions {
                 command,
                 timeout: self.flags.ssh_timeout,
                 accept_new: self.flags.accept_new,
-            }));
+            });
+            let ssh = Arc::new(ssh.reporting_uploads(report));
             (Arc::clone(&ssh), Hosts::new(ssh))
         });
         connections.1.set_request_timeout(self.request_timeout);
@@ -111,18 +120,6 @@ impl Session {
             .map(|(_, hosts)| hosts.clone())
             .unwrap_or_default()
     }
-
-    /// Names the hosts that have got a copy of etcdha since the last call.
-    pub(super) fn report_uploads(&self) {
-        let uploads = self.connections.get().map(|(ssh, _)| ssh.take_uploads());
-        for (host, dir) in uploads.unwrap_or_default() {
-            self.output().note(format!(
-                "{host}: copied etcdha to {}; `{}` removes it",
-                sanitize(&dir),
-                SetupRequest::CleanHosts
-            ));
-        }
-    }
 }
 
 impl Deref for Session {
@@ -135,7 +132,6 @@ impl Deref for Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.report_uploads();
         if self.ends_connections {
             self.hosts().close();
         }

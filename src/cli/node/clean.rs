@@ -128,18 +128,20 @@ fn fetch_receipts(
     session: &Session,
 ) -> Result<Vec<String>, CliError> {
     let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
-    session
-        .run
-        .attach(&Cluster::connect(spec.clone(), ssh, hosts.clone()));
-    session.run.fetch_all_receipts().map_err(receipt_error)?;
+    let fetch = || {
+        session
+            .run
+            .attach(&Cluster::connect(spec.clone(), ssh, hosts.clone()));
+        session
+            .run
+            .fetch_all_receipts()
+            .map_err(receipt_error)
+            .map(drop)
+    };
     if args.common.change.dry_run {
-        return Ok(Vec::new());
+        return fetch().map(|()| Vec::new());
     }
-    Ok(ssh
-        .take_uploads()
-        .into_iter()
-        .map(|(host, _)| host)
-        .collect())
+    ssh.uploads_during(fetch)
 }
 
 /// Cleans the hosts of removed members and reverts `node prepare`, in one run. Returns whether any

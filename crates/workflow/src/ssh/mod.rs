@@ -34,9 +34,13 @@ pub(crate) use scripts::MARKER;
 pub struct Ssh {
     client: Arc<Client>,
     logins: Mutex<Vec<Arc<Login>>>,
-    /// Hosts that got a copy of etcdha, and its directory.
-    uploads: Mutex<Vec<(String, String)>>,
+    on_upload: Box<UploadReport>,
+    /// While this is set, it gets the hosts instead of `on_upload`.
+    unreported: Mutex<Option<Vec<String>>>,
 }
+
+/// It is called with the name of a host that has got a copy of etcdha, and with its directory.
+type UploadReport = dyn Fn(&str, &str) + Send + Sync;
 
 impl Ssh {
     /// Logs in to nothing yet.
@@ -44,15 +48,30 @@ impl Ssh {
         Self {
             client: Arc::new(Client::new(options)),
             logins: Mutex::default(),
-            uploads: Mutex::default(),
+            on_upload: Box::new(|_, _| {}),
+            unreported: Mutex::default(),
         }
     }
 
-    /// Returns the hosts that got a copy of etcdha since the last call, each with its directory.
-    pub fn take_uploads(&self) -> Vec<(String, String)> {
-        let mut uploads = std::mem::take(&mut *locked(&self.uploads));
-        uploads.sort();
-        uploads
+    /// Reports each copy of etcdha as soon as it is on its host.
+    #[must_use]
+    pub fn reporting_uploads(
+        mut self,
+        report: impl Fn(&str, &str) + Send + Sync + 'static,
+    ) -> Self {
+        self.on_upload = Box::new(report);
+        self
+    }
+
+    /// Runs `work`, and returns the hosts that have got a copy meanwhile instead of reporting them.
+    pub fn uploads_during<E>(
+        &self,
+        work: impl FnOnce() -> Result<(), E>,
+    ) -> Result<Vec<String>, E> {
+        *locked(&self.unreported) = Some(Vec::new());
+        let result = work();
+        let hosts = locked(&self.unreported).take();
+        result.map(|()| hosts.unwrap_or_default())
     }
 
     /// Whether ssh's configuration sends this login away from this machine.
@@ -75,8 +94,12 @@ impl Connector for Ssh {
                 return Host::Local;
             }
             Ok(agent) => {
-                let upload = agent.uploaded_to.map(|dir| (target.name.clone(), dir));
-                locked(&self.uploads).extend(upload);
+                if let Some(directory) = &agent.uploaded_to {
+                    match &mut *locked(&self.unreported) {
+                        Some(hosts) => hosts.push(target.name.clone()),
+                        None => (self.on_upload)(&target.name, directory),
+                    }
+                }
                 Ok(agent.link)
             }
             Err(error) => Err(LoginError {
