@@ -133,7 +133,15 @@ impl Report for ApplyReport {
                 page.remark("note:", &note.to_string());
             }
         }
-        let warnings = self.warnings.iter().chain(&self.postponed);
+        // The verdict has named the settings of DaemonSets already.
+        let is_new = |warning: &&String| {
+            let mut shown = self
+                .control_plane
+                .iter()
+                .flat_map(|status| &status.unchecked);
+            !shown.any(|line| line.ends_with(*warning))
+        };
+        let warnings = self.warnings.iter().filter(is_new).chain(&self.postponed);
         for problem in self.problems.iter().chain(warnings) {
             page.remark(&Style::Warn.paint("warning:"), &sanitize(problem));
         }

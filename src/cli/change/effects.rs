@@ -145,6 +145,7 @@ fn restarts(plan: &Plan) -> Vec<String> {
     for step in &plan.steps {
         let on = step.on.name();
         match &step.action {
+            Action::BootstrapKubelet(_) => restarted.push(("the kubelet", on)),
             Action::SetServer(set) if set.kubelet.is_some() => restarted.push(("the kubelet", on)),
             Action::SetConfigMapServer(set) if set.name == "kube-proxy" => {
                 restarted.push(("kube-proxy", "every node"));

@@ -146,6 +146,8 @@ pub struct NodeFacts {
     pub has_etcd: bool,
     /// True if kubeadm has configured its kubelet, even if the join then failed.
     pub has_kubelet_flags: bool,
+    /// True if its kubelet has written its kubeconfig, but has not got the certificate that it names.
+    pub lacks_certificate: bool,
     /// True if a run was killed before it had restarted the kubelet.
     pub is_restart_due: bool,
     /// The apiservers that a killed run has left drained in its front end.
@@ -162,6 +164,12 @@ pub fn is_node(member: &MemberSpec) -> bool {
 impl ClusterNodes {
     pub fn masters(&self) -> impl Iterator<Item = &NodeFacts> {
         self.nodes.iter().filter(|node| !node.member.is_worker())
+    }
+
+    /// Returns true if a master can use its own apiserver. A manifest alone may be that of a join that has
+    /// stopped before etcd was there.
+    pub fn is_serving(&self, master: &NodeFacts) -> bool {
+        master.has_apiserver() && (master.is_marked() || master.member.name == self.source)
     }
 
     pub fn names(&self) -> Vec<NodeName> {

@@ -7,6 +7,7 @@
 mod certificates;
 mod disks;
 mod files;
+mod health;
 mod joining;
 mod members;
 mod nodes;
@@ -62,6 +63,9 @@ impl Simulator {
         let (on, inventory) = (node.as_ref(), &mut self.inventory);
         if let Some(host) = on.and_then(|name| inventory.wiping.get_mut(name)) {
             wiping::apply(host, &step.action);
+        }
+        if let Some(name) = on {
+            health::apply(inventory, name, &step.action);
         }
         match &step.action {
             Action::MakeCa(_) => certificates::make_ca(inventory),
@@ -160,6 +164,7 @@ impl Simulator {
                     view.kubeadm_state = None;
                 }
             }
+            Action::BootstrapKubelet(step) => nodes::bootstrap_kubelet(inventory, on, step),
             Action::SetServer(set) => nodes::set_server(inventory, on, set),
             Action::SetConfigMapServer(set) => nodes::set_config_map_server(inventory, set),
             Action::CopyFromMaster(copy) => {
@@ -190,6 +195,8 @@ impl Simulator {
             Action::ProveRestored(verify) => restoring::mark(inventory, &verify.cluster),
             // These matter only on a host that is being reset.
             Action::RemoveDir(_) | Action::CleanFrontend(_) => {}
+            // These change only what `health` has applied above.
+            Action::ResumeProgram(_) | Action::ReviveService(_) | Action::GiveFiles(_) => {}
             // These only wait or check.
             Action::WaitFrontend(_)
             | Action::WaitStopped(_)
@@ -205,10 +212,7 @@ impl Simulator {
             | Action::VerifyServed(_)
             | Action::VerifyTrust(_) => {}
             // What these change is not simulated, so a phase that depends on it has to read the hosts.
-            Action::ResumeProgram(_)
-            | Action::ReviveService(_)
-            | Action::BootstrapKubelet(_)
-            | Action::PlaceCertificates(_)
+            Action::PlaceCertificates(_)
             | Action::MakeRequests(_)
             | Action::SignRequest(_)
             | Action::WriteCrl(_)
@@ -224,7 +228,6 @@ impl Simulator {
             | Action::ChangeKernel(_)
             | Action::PrepareDataDir(_)
             | Action::AddUser(_)
-            | Action::GiveFiles(_)
             | Action::UpdateMember(_)
             | Action::RemoveSnapshot(_)
             | Action::RemoveSegments(_)

@@ -4,7 +4,7 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::kubernetes::ListedNode;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, Missing, NodeFacts};
 use etcdha_model::{ClusterSpec, NodeName};
-use etcdha_plan::{KUBELET_CONF, SetConfigMapServer, SetDrained, SetServer};
+use etcdha_plan::{BootstrapKubelet, KUBELET_CONF, SetConfigMapServer, SetDrained, SetServer};
 
 fn present<'a>(inventory: &'a mut Inventory, on: Option<&NodeName>) -> Option<&'a mut NodeFacts> {
     let mut nodes = inventory.nodes.known_mut()?.nodes.iter_mut();
@@ -84,6 +84,19 @@ pub(super) fn set_server(inventory: &mut Inventory, on: Option<&NodeName>, set: 
     for (path, server) in files.filter(|(path, _)| set.path.as_os_str() == *path) {
         *server = set.to.endpoint();
         node.is_restart_due &= *path != KUBELET_CONF;
+    }
+}
+
+pub(super) fn bootstrap_kubelet(
+    inventory: &mut Inventory,
+    on: Option<&NodeName>,
+    bootstrap: &BootstrapKubelet,
+) {
+    if let Some(node) = present(inventory, on) {
+        node.kubeconfigs.retain(|(path, _)| *path != KUBELET_CONF);
+        node.kubeconfigs
+            .insert(0, (KUBELET_CONF, bootstrap.server.endpoint()));
+        node.lacks_certificate = false;
     }
 }
 

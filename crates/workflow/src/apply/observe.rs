@@ -20,16 +20,17 @@ use etcdha_inventory::nodes::{
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
 use etcdha_manifest::proxy_variables::bypass;
 use etcdha_model::request::{Query, WorkflowRequest};
-use etcdha_model::{MemberSpec, RefusalId, Role, Topology, advice};
+use etcdha_model::{MemberSpec, RefusalId, Role, Topology, advice, file_text};
 use etcdha_plan::{
-    Action, ApiClient, ApplyAddon, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
-    SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig, is_left_empty,
+    Action, ApiClient, ApplyAddon, BootstrapKubelet, KUBELET_CONF, KubeProxyEdit, KubeadmJoin,
+    Plan, SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig, is_left_empty,
 };
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
+use zeroize::Zeroizing;
 
 use super::resolve::name_use;
 use super::{ApplyRequest, absent, preflight};
@@ -286,6 +287,14 @@ pub(super) fn has_other_ca(node: &Node, ca: Option<&[u8]>) -> Result<bool, FileE
     Ok(ca_copy(node, ca)? == Some(CaCopy::Foreign))
 }
 
+fn lacks_certificate(node: &Node) -> Result<bool, FileError> {
+    if stat::has_content(node.path(BootstrapKubelet::CERTIFICATE))? {
+        return Ok(false);
+    }
+    let kubeconfig = Zeroizing::new(node.read(Path::new(KUBELET_CONF))?.unwrap_or_default());
+    Ok(Zeroizing::new(file_text(&kubeconfig)).contains(BootstrapKubelet::CERTIFICATE))
+}
+
 pub(super) fn observe_node(
     node: &Node,
     member: &MemberSpec,
@@ -326,6 +335,7 @@ pub(super) fn observe_node(
         manifests: [apiserver?, controller_manager?, scheduler?],
         has_etcd: stat::exists(node.path(etcd_manifest()))?,
         has_kubelet_flags: exists(KUBELET_FLAGS)?,
+        lacks_certificate: has_joined && lacks_certificate(node)?,
         is_restart_due: exists(SetServer::RESTART_DUE)?,
         drained: Vec::from_iter(drained.iter().filter_map(|name| name.parse().ok())),
         kubelet,

@@ -46,7 +46,7 @@ pub(super) async fn plan(
         ),
         HostStage::Frontend => ("install the front end", frontend(spec, facts, &[])?),
         HostStage::OwnApiserver => {
-            let new = facts.masters().filter(|master| !master.has_apiserver());
+            let new = facts.masters().filter(|master| !facts.is_serving(master));
             let new: Vec<_> = new.map(|master| &master.member.name).collect();
             let mut plan = frontend(spec, facts, &new)?;
             // All else in a prediction is done by the first installation.
@@ -164,6 +164,9 @@ pub(super) fn frontend(
     };
     let mut nodes = install::observe(&request)?;
     for node in &mut nodes {
+        node.serves &= facts
+            .masters()
+            .all(|master| master.member.name != node.name || facts.is_serving(master));
         node.serves |= serving.contains(&&node.name);
         node.may_take_name = true;
     }

@@ -2,11 +2,11 @@
 
 use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_inventory::matching::endpoint_owner;
-use etcdha_inventory::nodes::{ClusterNodes, ConfigMapFacts, NodeFacts};
+use etcdha_inventory::nodes::{ClusterNodes, ConfigMapFacts, NODE_CA, NodeFacts};
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_plan::{
-    Action, ApiClient, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer, SetServer, Step, Target,
-    WaitApi,
+    Action, ApiClient, BootstrapKubelet, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer,
+    SetServer, Step, Target, WaitApi,
 };
 
 use super::endpoint::shared_endpoint;
@@ -152,6 +152,19 @@ fn set_server(
     from: &Endpoint,
     to: &Endpoint,
 ) -> Option<Step> {
+    // Such a kubelet would go on asking the server of its join, with a token that may have expired.
+    if path == KUBELET_CONF && node.lacks_certificate {
+        let bootstrap = BootstrapKubelet {
+            api: facts.api.clone(),
+            server: to.into(),
+            ca: NODE_CA.into(),
+            deadline_seconds: ENDPOINT_TIMEOUT,
+        };
+        return Some(Step::new(
+            &node.member.name,
+            Action::BootstrapKubelet(Box::new(bootstrap)),
+        ));
+    }
     let kubelet = (path == KUBELET_CONF).then(|| Kubelet {
         node: node.node_name().to_owned(),
         api: facts.api.clone(),

@@ -208,11 +208,30 @@ pub fn control_planes(request: &Planning<NodesRequest>, facts: &ClusterNodes) ->
             node: node.node_name().to_owned(),
             labels: facts.newcomers.of(node).labels,
             annotations: std::collections::BTreeMap::new(),
-            taints: Vec::new(),
+            taints: missing_taints(request, facts, node),
         };
         steps.push(Step::new(&node.member.name, Action::MarkMaster(mark)));
     }
     steps
+}
+
+/// Returns the taints of a master whose kubelet was set up by a join by hand, which would have added
+/// them at its end. A kubelet that etcdha sets up registers with them.
+fn missing_taints(
+    request: &Planning<NodesRequest>,
+    facts: &ClusterNodes,
+    node: &NodeFacts,
+) -> Vec<serde_json::Value> {
+    let of_model = facts.newcomers.of(node).join.taints;
+    if node.is_new_master() || of_model.is_empty() {
+        return Vec::new();
+    }
+    request
+        .inputs
+        .kubeadm
+        .join_taints()
+        .cloned()
+        .unwrap_or(of_model)
 }
 
 fn kubeadm(
@@ -246,8 +265,12 @@ fn kubeadm(
         .join_patches()
         .filter(|_| has_patches);
     // etcdha has checked the CA.
-    let ignored_checks =
-        ignored_checks(request, node, &["FileAvailable--etc-kubernetes-pki-ca.crt"]);
+    let mut own = vec!["FileAvailable--etc-kubernetes-pki-ca.crt"];
+    own.extend(
+        node.has_apiserver()
+            .then_some("DirAvailable--etc-kubernetes-manifests"),
+    );
+    let ignored_checks = ignored_checks(request, node, &own);
     let endpoint = shared_endpoint(spec).filter(|_| is_node);
     let join = KubeadmJoin {
         part,

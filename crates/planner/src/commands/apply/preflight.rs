@@ -241,7 +241,12 @@ fn check_node(facts: &ClusterNodes, node: &NodeFacts) -> Result<(), Refusal> {
         return Err(Refusal::new(RefusalId::HostOfOtherCluster, what, reset));
     }
     let has_manifest = node.has_etcd || node.manifests.contains(&true);
-    let (what, fix) = if has_manifest && !node.has_joined() {
+    // kubeadm writes these manifests before it starts the kubelet, so its join can be continued from there.
+    let is_only_prepared = !node.has_etcd
+        && node.listed.is_none()
+        && node.ca.is_some()
+        && !node.manifests.contains(&false);
+    let (what, fix) = if has_manifest && !node.has_joined() && !is_only_prepared {
         let what = "has manifests of a control plane, but no kubelet.conf";
         (
             what,

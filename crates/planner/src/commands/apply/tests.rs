@@ -41,6 +41,7 @@ fn bare(member: &MemberSpec) -> NodeFacts {
         manifests: [false; 3],
         has_etcd: false,
         has_kubelet_flags: false,
+        lacks_certificate: false,
         is_restart_due: false,
         drained: Vec::new(),
         kubelet: KubeletFacts::default(),
@@ -232,6 +233,19 @@ fn a_redirected_kubelet_returns_even_after_a_killed_run() {
     assert!(redirect(&facts).unwrap().ends_with(back));
     join(&mut facts.nodes[0], "127.0.0.1:8443", true);
     assert_eq!(redirect(&facts), None);
+}
+
+#[test]
+fn a_kubelet_that_has_asked_its_own_dead_apiserver_for_a_certificate_asks_the_endpoint() {
+    let mut facts = finished();
+    join(&mut facts.nodes[1], "10.0.0.12:6443", true);
+    (facts.nodes[1].listed, facts.nodes[1].lacks_certificate) = (None, true);
+    let steps = clients::plan(&spec(), &facts).steps;
+    let servers = steps.iter().filter_map(|step| match &step.action {
+        Action::BootstrapKubelet(bootstrap) => Some(bootstrap.server.endpoint().to_string()),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(servers), [ENDPOINT]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Reads the running master that new ones are to be like.
 
+use etcdha_inventory::backup_files::KUBELET_FLAGS;
 use etcdha_inventory::backup_files::is_foreign_manifest;
 use etcdha_model::request::{Backup, WorkflowRequest};
 use std::collections::BTreeMap;
@@ -56,6 +57,11 @@ pub(super) async fn observe(
         return Ok(model);
     }
     for master in facts.masters().filter(|master| master.has_joined()) {
+        if master.member.name != model.member.name
+            && is_half_joined(master, &spec.node(&master.member))?
+        {
+            continue;
+        }
         let name = master.node_name();
         let object = access.object(&format!("/api/v1/nodes/{name}")).await;
         let object = object.map_err(unanswered)?.unwrap_or_default();
@@ -69,6 +75,16 @@ pub(super) async fn observe(
         model.elections.extend(elections(&node, facts)?);
     }
     Ok(model)
+}
+
+/// Returns true if `kubeadm join --control-plane` has begun on a host and has not ended. It writes the
+/// manifests before the kubelet's flags, whereas a former worker has had those flags first.
+fn is_half_joined(master: &NodeFacts, node: &Node) -> Result<bool, ObserveError> {
+    if master.is_marked() || !master.has_apiserver() {
+        return Ok(false);
+    }
+    let manifest = node.modified(Path::new(&Component::Apiserver.manifest()))?;
+    Ok(master.listed.is_none() || manifest <= node.modified(Path::new(KUBELET_FLAGS))?)
 }
 
 fn read_host(

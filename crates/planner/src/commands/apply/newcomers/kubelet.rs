@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use etcdha_inventory::MANIFEST_DIR;
-use etcdha_inventory::nodes::{ClusterNodes, Model, NODE_CA, NewHost, Newcomer, Newcomers};
+use etcdha_inventory::nodes::{
+    ClusterNodes, Model, NODE_CA, NewHost, Newcomer, Newcomers, NodeFacts,
+};
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{HostChange, flag_values};
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
@@ -97,7 +99,7 @@ pub(super) fn give(
     if socket_path(model).is_some_and(|path| !host.lacking_paths.contains(path)) {
         newcomer.join.cri_socket = model.kubelet.cri_socket().map(str::to_owned);
     }
-    let node_ip = node_ip(model, host)?;
+    let node_ip = node_ip(facts, model, host)?;
     let mut flags = Vec::from_iter(node_ip.map(|list| ("node-ip".to_owned(), list)));
     let mut resolv_conf = model.shared_kubelet.text("resolvConf").map(str::to_owned);
     if host.is_bare_master() {
@@ -212,7 +214,11 @@ fn socket_path(model: &Model) -> Option<&str> {
 
 /// Without this flag, a kubelet registers the address of the interface with the default route. A
 /// Node gets a second address only in a cluster whose Nodes have both families.
-fn node_ip(model: &Model, host: &NewHost<'_>) -> Result<Option<String>, Refusal> {
+fn node_ip(
+    facts: &ClusterNodes,
+    model: &Model,
+    host: &NewHost<'_>,
+) -> Result<Option<String>, Refusal> {
     let main = host.facts.member.address;
     if !host.addresses.contains(&main) {
         return Ok(None);
@@ -226,9 +232,17 @@ fn node_ip(model: &Model, host: &NewHost<'_>) -> Result<Option<String>, Refusal>
         Some(second) => Ok(Some(format!("{main},{second}"))),
         None if is_dual_stack && host.is_bare_master() => {
             let why = "its kubelet's --node-ip has an IPv4 and an IPv6 address";
+            let lacks_second = |master: &&NodeFacts| {
+                master.member.name == host.facts.member.name
+                    || (!master.has_joined() && master.member.extra_addresses.is_empty())
+            };
+            let names = facts
+                .masters()
+                .filter(lacks_second)
+                .map(|it| it.member.name.as_str());
             let fix = format!(
                 "in the cluster file, put the other address of {} under its extraAddresses",
-                host.facts.member.name
+                Vec::from_iter(names).join(" and of ")
             );
             Err(not_transferable(model, host.facts, why, fix))
         }
