@@ -116,6 +116,7 @@ pub(super) fn run_resumed(
     output: &Output,
 ) -> Outcome {
     let mut invocation = line.parsed.invocation;
+    invocation.is_repair = receipt.is_by_doctor;
     invocation.resumed = Some(receipt);
     let session = outer.resume(line.global, invocation, line.parsed.state);
     run_in(line.command, line.parsed.is_change, &session, output)

@@ -13,11 +13,14 @@ use etcdha_planner::{Command, PromoteRequest, ReleaseRequest, Request};
 
 use crate::harness::Sandbox;
 
-/// A master and a worker whose scheduler's manifest was deleted, as this release first saved them.
-const SAVED: &str = "tests/data/inventories/scheduler-deleted.json";
+fn inventory(name: &str) -> String {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/inventories");
+    fs::read_to_string(directory.join(name).with_extension("json")).unwrap()
+}
 
+/// A master and a worker whose scheduler's manifest was deleted, as this release first saved them.
 fn saved() -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(SAVED)).unwrap()
+    inventory("scheduler-deleted")
 }
 
 fn examine(text: &str) -> String {
@@ -40,9 +43,7 @@ fn a_saved_inventory_is_examined_without_its_cluster() {
 /// The apiserver still has another cluster's CA in memory, and the CA's key has been deleted.
 #[test]
 fn a_rejected_certificate_is_not_blamed_on_the_balancer() {
-    let path =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/inventories/ca-key-deleted.json");
-    let found = examine(&fs::read_to_string(path).unwrap());
+    let found = examine(&inventory("ca-key-deleted"));
     assert!(
         found.contains("m1: /etc/kubernetes/pki/ca.key does not exist"),
         "{found}"
@@ -55,6 +56,17 @@ fn a_rejected_certificate_is_not_blamed_on_the_balancer() {
         !found.contains("load balancer or") && !found.contains("firewalls"),
         "{found}"
     );
+}
+
+#[test]
+fn a_host_is_not_to_be_renamed_after_another_clusters_certificate() {
+    let found = examine(&inventory("kubelet-certificate-of-another-cluster"));
+    let first = found.split("\n\n").nth(1).unwrap();
+    assert!(
+        first.contains("w1: /var/lib/kubelet/pki/kubelet-client-current.pem"),
+        "{found}"
+    );
+    assert!(!found.contains("kubelet-renamed"), "{found}");
 }
 
 #[test]

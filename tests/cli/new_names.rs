@@ -58,6 +58,7 @@ fn help_explains_an_id_and_lists_the_former_commands_on_request() {
             .stdout
             .contains("What to do: ")
     );
+    expect(0, sandbox.run("--accept-new help no-component-leader"));
     expect(2, sandbox.run("help no-such-id"));
     let all = expect(0, sandbox.run("help --all")).stdout;
     assert!(

@@ -172,7 +172,9 @@ fn read_all(proc: &Path, program: &str) -> Option<Vec<Process>> {
 /// message. The source of a mount is the fourth field of `mountinfo` (proc(5)).
 fn container(mountinfo: &str) -> Option<PodContainer> {
     mountinfo.lines().find_map(|line| {
-        let source: Vec<_> = line.split(' ').nth(3)?.split('/').collect();
+        // A container outlives the deletion of the kubelet's directory.
+        let source = line.split(' ').nth(3)?.trim_end_matches("//deleted");
+        let source: Vec<_> = source.split('/').collect();
         let [.., "pods", uid, "containers", name, _] = source[..] else {
             return None;
         };
@@ -224,6 +226,12 @@ fn started(stat: &str) -> Option<u64> {
 mod tests {
     use super::*;
     use crate::files;
+
+    #[test]
+    fn a_container_is_known_after_the_directory_of_its_pod_was_deleted() {
+        let line = "1 2 0:3 /var/lib/kubelet/pods/4d15/containers/etcd/9c//deleted /dev/termination-log rw";
+        assert_eq!(container(line).unwrap().pod_uid, "4d15");
+    }
 
     #[test]
     fn the_start_time_is_parsed_after_any_program_name() {

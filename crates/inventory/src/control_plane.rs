@@ -45,6 +45,9 @@ pub struct ControlPlaneFacts {
     /// Workers of the cluster file that have joined the cluster, and have no Node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workers_without_node: Vec<NodeName>,
+    /// The masters whose Nodes lack the label of a control plane.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlabelled_masters: Vec<NodeName>,
     /// The nodes of the cluster file that have a Node. It is `None` if the API did not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registered: Option<Vec<NodeName>>,

@@ -174,6 +174,9 @@ pub struct DataDirectory {
     pub log: PathBuf,
     /// Without a log, etcd takes the directory for an empty one.
     pub has_log: bool,
+    /// True if it has a member's directory without a log, as etcd leaves it after a start that has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_remains: bool,
     pub free_bytes: Fact<u64>,
     /// The directories in it that hold the data of removed members.
     pub removed: Vec<PathBuf>,
@@ -190,6 +193,9 @@ pub struct Trouble {
     /// What is wrong with its database or its log. These are only read while no etcd runs.
     #[serde(default)]
     pub damage: Option<String>,
+    /// True if its log proves that no client has written to it, as right after a restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_writes: bool,
     /// True if an external member has its database, but not the files that say where its log is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_have_log_elsewhere: bool,

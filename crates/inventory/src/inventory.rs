@@ -125,6 +125,9 @@ pub struct EtcdDetails {
     /// The namespace that identifies Kubernetes' data. It is read only if a schedule has saved one.
     #[serde(skip_serializing_if = "Fact::is_not_collected")]
     pub kube_system: Fact<KubeSystem>,
+    /// Whether the data of Kubernetes has anything that `kubeadm init` has put there.
+    #[serde(skip_serializing_if = "Fact::is_not_collected")]
+    pub has_kubeadm_objects: Fact<bool>,
     /// True if etcdha has logged in with a password, as other clients then do.
     pub uses_password: bool,
     #[serde(skip)]

@@ -61,6 +61,8 @@ pub enum FileKind {
     /// It is a unit or a configuration that describes this host.
     OwnSettings,
     Program,
+    /// It has the files that a backup job adds to each snapshot.
+    Archive,
     /// It is a member's database, or its log.
     Data,
 }
@@ -92,6 +94,8 @@ pub enum Damage {
     NoPairWith(PathBuf),
     /// The running member has another file open, so this one lacks its writes.
     NotInUse,
+    /// It is on the host, but no volume brings it into the pod that names it.
+    NotMounted,
     /// The user of the service can't read it, because of this file or directory.
     Closed {
         user: String,
@@ -126,6 +130,7 @@ impl fmt::Display for Damage {
                 f.write_str("belongs to another CA or key than the cluster's")
             }
             Self::NoPairWith(other) => write!(f, "does not belong to {}", other.display()),
+            Self::NotMounted => f.write_str("is in no volume of its pod"),
             Self::NotInUse => f.write_str("is not the data that etcd is using"),
             Self::Closed { user, .. } => write!(f, "can't be read by the user {user}"),
         }

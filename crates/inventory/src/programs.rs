@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 use crate::needed_files::NeededFile;
 
 pub const KUBELET: &str = "kubelet";
+pub const KUBECTL: &str = "kubectl";
+pub const FRONT_END: &str = etcdha_manifest::frontend_job::NAME;
+/// This stands for both the scheduled job and the follower.
+pub const BACKUP_JOB: &str = "etcdha-snapshot";
 
 /// What one host shows when its programs are tried.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -25,6 +29,9 @@ pub struct NodeHealth {
     pub frozen: Vec<FrozenProcess>,
     /// The answers of a scheduler and a controller manager that have had time to start.
     pub components: BTreeMap<String, RunningComponent>,
+    /// The id and the start time of each process of an apiserver.
+    #[serde(skip)]
+    pub apiservers: Vec<(u32, u64)>,
     /// The result of a request to each server in its kubeconfigs.
     pub requests: Vec<ApiRequest>,
     /// The free space where its kubelet writes.
@@ -99,6 +106,8 @@ pub struct ApiRequest {
 pub enum RequestFailure {
     /// The server's name has no address on this node.
     Unresolved,
+    /// An apiserver has answered, and does not accept the node's certificate.
+    Rejected(String),
     Failed(String),
 }
 
@@ -112,4 +121,24 @@ pub struct LintViolation {
     pub place: String,
     pub message: String,
     pub fix: String,
+}
+
+impl LintViolation {
+    /// The name of the file has the form `NODE:PATH`.
+    pub fn new(
+        rule: &str,
+        file: &str,
+        line: impl std::fmt::Display,
+        message: String,
+        fix: String,
+    ) -> Self {
+        let (node, path) = file.split_once(':').unwrap_or_default();
+        Self {
+            rule: rule.to_owned(),
+            node: node.to_owned(),
+            place: format!("{path}:{line}"),
+            message,
+            fix,
+        }
+    }
 }

@@ -23,6 +23,9 @@ pub struct UnfinishedRun {
     /// True unless it has stopped a member or a pod on purpose.
     #[serde(default)]
     pub allows_repairs: bool,
+    /// True if `doctor --fix` has started it.
+    #[serde(default)]
+    pub is_by_doctor: bool,
 }
 
 impl UnfinishedRun {
@@ -50,6 +53,9 @@ pub struct PendingRemovals {
     pub replaced: Option<NodeName>,
     /// Nodes that `member replace --with` has replaced with another one.
     pub superseded: Vec<NodeName>,
+    /// Nodes whose members a command of the operator has removed, and that have not joined again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub on_purpose: Vec<NodeName>,
     /// The cluster that the latest restore created.
     pub restored: Option<ClusterId>,
 }

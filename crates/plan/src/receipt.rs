@@ -60,6 +60,9 @@ pub struct Receipt {
     /// True for a repair, which neither ends nor replaces an earlier run that is unfinished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_repair: bool,
+    /// True if `doctor --fix` has started it, and so may finish it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_by_doctor: bool,
     /// How it ended; absent while it runs or after a kill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<RunResult>,
@@ -269,6 +272,7 @@ impl Receipt {
             cluster: None,
             locks: Vec::new(),
             is_repair: false,
+            is_by_doctor: false,
             result: None,
             request: None,
             phases: Vec::new(),

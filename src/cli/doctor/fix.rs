@@ -126,7 +126,7 @@ pub(super) fn run(
     output: &Output,
 ) -> Outcome<Inventory> {
     let has_backup = args.fix.identity.is_some() && args.fix.backup_location(&inventory).is_some();
-    let mut tried = Vec::new();
+    let mut tried: Vec<Attempt> = Vec::new();
     let mut last_change: Option<Instant> = None;
     let start = Instant::now();
     loop {
@@ -155,7 +155,13 @@ pub(super) fn run(
                 std::thread::sleep(INTERVAL);
             }
             None => {
-                for (command, cost) in found.costly_commands() {
+                let is_untried =
+                    |command: &Command| tried.iter().all(|(_, _, run)| !run.contains(command));
+                for (command, cost) in found
+                    .costly_commands()
+                    .into_iter()
+                    .filter(|(it, _)| is_untried(it))
+                {
                     output.note(format!(
                         "This is left to you, because {cost}: {}",
                         sanitize(&command.to_string())

@@ -83,6 +83,7 @@ pub fn inventory(spec: &ClusterSpec, view: ClusterView, manifest: &str) -> Inven
             path: "/var/lib/etcd".into(),
             log: "/var/lib/etcd/member/wal".into(),
             has_log: true,
+            has_remains: false,
             free_bytes: Fact::Known(1 << 30),
             removed: Vec::new(),
         });

@@ -22,9 +22,11 @@ const HEALTH_PATHS: &[&str] = &["/livez", "/readyz?verbose"];
 const OLD_HEALTH_PATHS: &[&str] = &["/healthz?verbose"];
 
 /// Why an apiserver is not ready.
-struct NotReady {
-    status: Option<u16>,
-    why: String,
+#[derive(Debug)]
+pub struct NotReady {
+    /// The HTTP status, if it has answered.
+    pub status: Option<u16>,
+    pub why: String,
 }
 
 /// Checks that `/livez` and `/readyz?verbose` succeed (`/healthz?verbose` before Kubernetes 1.16),
@@ -33,6 +35,14 @@ struct NotReady {
 /// # Errors
 /// A human-readable reason why it is not ready.
 pub async fn ensure_ready(access: &ApiAccess) -> Result<(), String> {
+    readiness(access).await.map_err(|not_ready| not_ready.why)
+}
+
+/// As [`ensure_ready`], for callers that tell the answers apart.
+///
+/// # Errors
+/// It is not ready.
+pub async fn readiness(access: &ApiAccess) -> Result<(), NotReady> {
     check_readiness(access, Repeat::Never).await
 }
 
@@ -42,17 +52,19 @@ pub async fn ensure_ready(access: &ApiAccess) -> Result<(), String> {
 /// # Errors
 /// As [`ensure_ready`].
 pub async fn ensure_ready_with_retries(access: &ApiAccess) -> Result<(), String> {
-    check_readiness(access, Repeat::Unanswered).await
+    check_readiness(access, Repeat::Unanswered)
+        .await
+        .map_err(|not_ready| not_ready.why)
 }
 
-async fn check_readiness(access: &ApiAccess, repeat: Repeat) -> Result<(), String> {
+async fn check_readiness(access: &ApiAccess, repeat: Repeat) -> Result<(), NotReady> {
     let mut found = check_paths(access, HEALTH_PATHS, repeat).await;
     // The apiserver lacks the path, or its rules for anonymous clients don't include it.
     let is_unknown = |it: &NotReady| matches!(it.status, Some(403 | 404));
     if found.as_ref().is_err_and(is_unknown) && is_old(access).await {
         found = check_paths(access, OLD_HEALTH_PATHS, repeat).await;
     }
-    found.map_err(|not_ready| not_ready.why)
+    found
 }
 
 async fn check_paths(access: &ApiAccess, paths: &[&str], repeat: Repeat) -> Result<(), NotReady> {

@@ -145,7 +145,8 @@ impl KubeProxy {
         from_node: Option<&Hosts>,
     ) -> ProxySync {
         if !pod.is_running {
-            return ProxySync::NotSynced(format!("its pod does not run ({})", pod.state));
+            let stopped = ProxySync::NotSynced(format!("its pod does not run ({})", pod.state));
+            return Self::add_log(stopped, access, pod).await;
         }
         let url = EtcdUrl::new(false, Host::Ip(self.metrics.ip()), self.metrics.port());
         let mut by_metrics = ProxySync::Unknown("its node can't be reached by ssh".to_owned());
@@ -166,10 +167,14 @@ impl KubeProxy {
                 Err(error) => ProxySync::Unknown(error.to_string()),
             };
         }
+        Self::add_log(by_metrics, access, pod).await
+    }
+
+    async fn add_log(found: ProxySync, access: &ApiAccess, pod: &Pod) -> ProxySync {
         let path = format!("{}/log?container={NAME}&limitBytes=262144", pod.path());
         match access.send_checked(HttpRequest::get(&path)).await {
-            Ok(log) => by_metrics.with_log(&log.body),
-            Err(_) => by_metrics,
+            Ok(log) => found.with_log(&log.body),
+            Err(_) => found,
         }
     }
 
@@ -241,10 +246,13 @@ impl ProxySync {
             }
             None => Self::NotSynced(why.to_owned()),
         };
+        let has_exited = error
+            .is_some_and(|line| line.starts_with("Error: ") || line.contains("\"command failed\""));
         let lacks_node = log.contains("failed to list *v1.Node") || log.contains("retrieve node");
         match self {
             Self::NotSynced(why) => explained(&why),
             Self::Unknown(_) if has_received => Self::Synced(None),
+            Self::Unknown(_) if has_exited => explained("it has exited"),
             Self::Unknown(_) if has_start || lacks_node => {
                 explained("it has not received the Services")
             }

@@ -31,7 +31,9 @@ pub use component::{ComponentHealth, component_health};
 pub use config_map::{config_map_entry, config_map_path};
 pub use dns::{ClusterDns, DnsDeployment};
 pub use error::ApiError;
-pub use health::{accepts_credentials, ensure_ready, ensure_ready_with_retries, version};
+pub use health::{
+    NotReady, accepts_credentials, ensure_ready, ensure_ready_with_retries, readiness, version,
+};
 pub use kube_proxy::{KubeProxy, ProxySync};
 pub use kubeadm_config::KubeadmConfigMap;
 pub use kubeconfig::Kubeconfig;

@@ -246,6 +246,16 @@ mod tests {
     }
 
     #[test]
+    fn the_arguments_are_those_that_etcd_has_logged_at_its_start() {
+        let start = r#"{"level":"info","msg":"Running: ","args":["etcd","--name=m1"]}"#;
+        assert_eq!(
+            arguments(&log(&["a warning", start])).unwrap(),
+            ["etcd", "--name=m1"]
+        );
+        assert_eq!(arguments(&log(&[&start[..50]])), None);
+    }
+
+    #[test]
     fn a_service_has_failed_with_its_newest_message_since_it_served() {
         let failed = concat!(
             "panic: no db\n",

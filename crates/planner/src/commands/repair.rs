@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use etcdha_inventory::certificate_files::APISERVER;
 use etcdha_inventory::control_plane::{ConfigMap, ELECTED};
 use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile};
-use etcdha_inventory::programs::{KUBELET, Service, ServiceRole, ServiceState};
+use etcdha_inventory::programs::{BACKUP_JOB, KUBELET, Service, ServiceRole, ServiceState};
 use etcdha_inventory::{HostFacts, Inventory, MANIFEST_DIR, Part};
 use etcdha_model::{ApiserverUrl, ClusterSpec, NodeName, Refusal, advice, some_of};
 use etcdha_plan::{
@@ -27,7 +28,8 @@ use crate::request::RepairRequest;
 /// The command's name in plans and receipts.
 pub const COMMAND: &str = "node repair";
 
-pub const NEEDS: [Part; 8] = [
+pub const NEEDS: [Part; 9] = [
+    Part::Databases,
     Part::Etcd,
     Part::Setups,
     Part::DataDirectories,
@@ -78,6 +80,7 @@ pub fn plan(
         repair.resume_frozen();
         repair.replace_files(request.set_aside)?;
         repair.start_services()?;
+        repair.unblock_kubelet();
         repair.restart_components();
         names.extend((!repair.actions.is_empty()).then(|| node.name().as_str()));
         steps.extend(
@@ -222,7 +225,12 @@ impl<'a> NodeRepair<'a> {
                         self.remove_all(|path| path == Path::new(KUBELET_CONF))?;
                     }
                 }
+                // The installation replaces a program by itself.
+                Remedy::Install(_) if set_aside && file.kind != FileKind::Program => {
+                    self.remove(file)?;
+                }
                 Remedy::Restore { .. }
+                | Remedy::Install(_)
                 | Remedy::Bootstrap
                 | Remedy::ReplaceMember { .. }
                 | Remedy::ByHand(_) => {}
@@ -238,7 +246,10 @@ impl<'a> NodeRepair<'a> {
             it.file.program == program
                 && matches!(
                     it.remedy,
-                    Remedy::Restore { .. } | Remedy::ReplaceMember { .. } | Remedy::ByHand(_)
+                    Remedy::Restore { .. }
+                        | Remedy::Install(_)
+                        | Remedy::ReplaceMember { .. }
+                        | Remedy::ByHand(_)
                 )
         })
     }
@@ -268,10 +279,10 @@ impl<'a> NodeRepair<'a> {
             }
         }
         for service in &services {
-            let program = if service.role == ServiceRole::Etcd {
-                "etcd"
-            } else {
-                &service.name
+            let program = match service.role {
+                ServiceRole::Etcd => "etcd",
+                ServiceRole::Backup => BACKUP_JOB,
+                _ => &service.name,
             };
             if self.stays_damaged(program) {
                 continue;
@@ -336,6 +347,40 @@ impl<'a> NodeRepair<'a> {
         })))
     }
 
+    /// An apiserver without its etcd lets the kubelet's requests hang, so that etcd's pod does not start
+    /// for minutes. It serves nobody, and is ended.
+    fn unblock_kubelet(&mut self) {
+        let TriedNode { host, health, .. } = self.node;
+        let starts_kubelet = self
+            .actions
+            .iter()
+            .any(|action| matches!(action, Action::ReviveService(it) if it.unit == KUBELET));
+        let lacks_etcd = host.process.is_absent()
+            && host.setup.known().is_some_and(|setup| setup.unit.is_none());
+        let is_unready = self
+            .inventory
+            .apiserver_rows()
+            .iter()
+            .any(|row| row.node == host.name.as_str() && row.ready.is_err());
+        if starts_kubelet
+            && lacks_etcd
+            && is_unready
+            && !health.apiservers.is_empty()
+            && !self.stays_damaged(APISERVER)
+        {
+            self.restart_pod(APISERVER, health.apiservers.clone());
+        }
+    }
+
+    fn restart_pod(&mut self, program: &str, old: Vec<(u32, u64)>) {
+        self.actions.push(Action::RestartProgram(RestartProgram {
+            program: program.to_owned(),
+            starter: Starter::Manifest(PathBuf::from(format!("{MANIFEST_DIR}/{program}.yaml"))),
+            old,
+            in_place: true,
+        }));
+    }
+
     fn restart_components(&mut self) {
         for (program, running, _) in stuck_components(self.inventory, self.node) {
             let Some(component) = ELECTED
@@ -345,12 +390,7 @@ impl<'a> NodeRepair<'a> {
             else {
                 continue;
             };
-            self.actions.push(Action::RestartProgram(RestartProgram {
-                program: program.to_owned(),
-                starter: Starter::Manifest(PathBuf::from(format!("{MANIFEST_DIR}/{program}.yaml"))),
-                old: vec![(running.pid, running.started)],
-                in_place: true,
-            }));
+            self.restart_pod(program, vec![(running.pid, running.started)]);
             self.actions.push(Action::WaitComponent(WaitComponent {
                 program: program.to_owned(),
                 port: component.port,

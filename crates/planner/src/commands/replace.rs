@@ -9,6 +9,7 @@ use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, Refu
 
 use super::add::check_can_join;
 use crate::Request;
+use crate::damage::files::{Remedy, damaged_files};
 use crate::guards::health::{ensure_can_add_member, require_quorum};
 use crate::guards::known::require_cluster;
 use crate::request::{AddRequest, RemoveRequest};
@@ -57,14 +58,26 @@ pub fn phases(
         rejoins: old == new,
         ..remove.clone()
     };
-    Ok(
-        match choose_strategy(spec, view, (node(old)?, node(new)?), installed, &earlier)? {
-            ReplaceStrategy::Join => vec![add],
-            ReplaceStrategy::CleanThenJoin => vec![Request::Clean(removal(old.to_string())), add],
-            ReplaceStrategy::JoinThenRemove(who) => vec![add, Request::Remove(removal(who))],
-            ReplaceStrategy::RemoveThenJoin(who) => vec![Request::Remove(removal(who)), add],
-        },
-    )
+    let strategy = if old == new && works_on_lost_data(inventory, old) {
+        check_can_join(spec, node(new)?, installed, view)?;
+        ensure_can_add_member(view, |_| false)?;
+        ReplaceStrategy::RemoveThenJoin(old.to_string())
+    } else {
+        choose_strategy(spec, view, (node(old)?, node(new)?), installed, &earlier)?
+    };
+    Ok(match strategy {
+        ReplaceStrategy::Join => vec![add],
+        ReplaceStrategy::CleanThenJoin => vec![Request::Clean(removal(old.to_string())), add],
+        ReplaceStrategy::JoinThenRemove(who) => vec![add, Request::Remove(removal(who))],
+        ReplaceStrategy::RemoveThenJoin(who) => vec![Request::Remove(removal(who)), add],
+    })
+}
+
+/// Returns true for a member that serves from files which are gone, and so would not start again.
+fn works_on_lost_data(inventory: &Inventory, name: &NodeName) -> bool {
+    damaged_files(inventory)
+        .iter()
+        .any(|it| it.node.name() == name && it.remedy == Remedy::ReplaceMember { is_healthy: true })
 }
 
 /// The order of phases in a replacement. The string names the old member for `member remove`.

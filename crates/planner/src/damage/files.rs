@@ -1,10 +1,11 @@
 //! Lists the damaged files of all nodes, each with what brings it back.
 
 use etcdha_inventory::matching::is_listed_as;
+use etcdha_pki::check::Rule;
 use std::path::Path;
 
 use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile};
-use etcdha_inventory::programs::KUBELET;
+use etcdha_inventory::programs::{BACKUP_JOB, FRONT_END, KUBELET};
 use etcdha_inventory::{HostFacts, Inventory};
 use etcdha_model::NodeName;
 
@@ -36,7 +37,16 @@ pub enum Remedy<'a> {
     ReplaceMember {
         is_healthy: bool,
     },
+    /// It is set aside, and the command that has installed it writes it again.
+    Install(OwnService),
     ByHand(Chore),
+}
+
+/// A service that etcdha installs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnService {
+    FrontEnd,
+    Backup,
 }
 
 /// What a person has to do about a file.
@@ -44,6 +54,10 @@ pub enum Remedy<'a> {
 pub enum Chore {
     /// Somebody's edit has made it invalid.
     Correct,
+    /// Its pod needs a volume for it.
+    Mount,
+    /// Only the operator knows the flags with which it was installed.
+    InstallAgain(OwnService),
     /// It comes with a package.
     Reinstall,
     /// No other node has a copy that would be right here.
@@ -100,6 +114,23 @@ pub fn damaged_files(inventory: &Inventory) -> Vec<DamagedFile<'_>> {
     found
 }
 
+/// Returns true if a member has lost certificates, and nobody has the key that would sign new ones.
+pub fn lacks_certificates_and_signer(inventory: &Inventory, name: &NodeName) -> bool {
+    let has_tls = inventory
+        .declared
+        .as_ref()
+        .is_some_and(|spec| spec.etcd.has_tls());
+    let violations = inventory
+        .certificates
+        .known()
+        .into_iter()
+        .flat_map(|it| &it.violations);
+    let lacks_certificate = violations
+        .filter(|it| it.rule == Rule::MissingFile)
+        .any(|it| it.location.node.as_ref() == Some(name));
+    has_tls && lacks_certificate && inventory.signing_key.is_absent()
+}
+
 impl<'a> Survey<'a> {
     fn damage(&self, node: TriedNode<'a>, file: &'a NeededFile) -> Option<Damage> {
         let misfit = || {
@@ -153,7 +184,8 @@ impl<'a> Survey<'a> {
         let has_source = copies.any(|(other, _)| !other.member.is_worker());
         let lacks_signer = file.program == "etcd" && self.inventory.signing_key.is_absent();
         Remedy::Restore {
-            needs_backup: !has_source && (!is_issued || lacks_signer),
+            needs_backup: (!has_source && (!is_issued || lacks_signer))
+                || lacks_certificates_and_signer(self.inventory, node.name()),
         }
     }
 
@@ -165,16 +197,23 @@ impl<'a> Survey<'a> {
             .health
             .files
             .iter()
-            .filter(|file| file.trust.is_some() && file.damage.is_none());
+            .filter(|file| file.trust.is_some() && file.damage.is_none())
+            // The front end outlives `kubeadm reset`, and so says nothing about where the host is now.
+            .filter(|file| file.program != FRONT_END);
         !trusting.all(is_foreign)
             || (node.member.is_worker() && node.is_registered(self.inventory) == Some(true))
     }
 
     fn remedy(&self, node: TriedNode<'a>, file: &'a NeededFile, damage: &Damage) -> Remedy<'a> {
-        let is_of_node = file.program == KUBELET || file.program == "containerd";
+        let is_of_node = [KUBELET, "containerd", "haproxy", "nginx", "keepalived"]
+            .contains(&file.program.as_str());
         let copy = || self.source(node, file).map(Remedy::CopyFrom);
         let is_serving_pair = file.path.with_extension("") == Path::new(HostFacts::KUBELET_SERVING);
+        if let Some(remedy) = self.of_own_service(file, damage) {
+            return remedy;
+        }
         match (&file.kind, damage) {
+            (_, Damage::NotMounted) => Remedy::ByHand(Chore::Mount),
             (FileKind::Program, _) => Remedy::ByHand(Chore::Reinstall),
             (_, Damage::Closed { .. }) => Remedy::GiveToUser,
             (FileKind::Data, _) => self
@@ -188,13 +227,13 @@ impl<'a> Survey<'a> {
                 Damage::Invalid(_),
             ) => Remedy::ByHand(Chore::Correct),
             _ if is_serving_pair => Remedy::Delete,
-            (FileKind::CommonSettings, _) if is_of_node => {
-                copy().unwrap_or(Remedy::ByHand(if file.path.starts_with("/usr") {
+            (FileKind::CommonSettings, _) if is_of_node => copy().unwrap_or(Remedy::ByHand(
+                if file.path.starts_with("/usr") || file.path.starts_with("/lib") {
                     Chore::Reinstall
                 } else {
                     Chore::PutBack
-                }))
-            }
+                },
+            )),
             (FileKind::OwnSettings, _) if is_of_node => Remedy::ByHand(Chore::PutBack),
             (FileKind::Authority, _) if is_of_node => copy().unwrap_or_else(|| {
                 if node.member.is_worker() {
@@ -208,6 +247,25 @@ impl<'a> Survey<'a> {
             }
             _ => self.restore(node, file),
         }
+    }
+
+    /// Returns `None` for a file that etcdha has not written for one of its services.
+    fn of_own_service(&self, file: &NeededFile, damage: &Damage) -> Option<Remedy<'a>> {
+        let spec = self.inventory.declared.as_ref()?;
+        let (service, is_declared) = match file.program.as_str() {
+            FRONT_END => (OwnService::FrontEnd, spec.frontend.vip.is_some()),
+            BACKUP_JOB => (OwnService::Backup, spec.backup.is_some()),
+            _ => return None,
+        };
+        let places = ["/etc/etcdha", "/etc/systemd", "/usr/local/bin", "/opt/bin"];
+        let is_written = places.iter().any(|it| file.path.starts_with(it));
+        let is_edited = matches!(damage, Damage::Invalid(_)) && file.kind == FileKind::OwnSettings;
+        let remedy = if is_declared {
+            Remedy::Install(service)
+        } else {
+            Remedy::ByHand(Chore::InstallAgain(service))
+        };
+        (is_written && !is_edited).then_some(remedy)
     }
 
     /// A master can sign for its kubelet without any API, but that certificate is not renewed.

@@ -36,6 +36,14 @@ impl<'a> TriedNode<'a> {
         &self.member.name
     }
 
+    /// Returns true if it has, or had, the manifests of a master.
+    pub fn has_control_plane(&self) -> bool {
+        self.host
+            .pods
+            .known()
+            .is_some_and(|master| !master.pods.is_empty())
+    }
+
     /// Returns whether it has a Node, or `None` if the API has not answered.
     pub fn is_registered(&self, inventory: &Inventory) -> Option<bool> {
         let registered = inventory.control_plane.known()?.registered.as_ref()?;

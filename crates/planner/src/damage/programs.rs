@@ -1,17 +1,18 @@
 //! Says which programs of a node have to be started or restarted, and whether that is safe.
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::kubernetes::ComponentHealth;
 use etcdha_inventory::pods::{Manifest, Process};
 use etcdha_inventory::programs::{RunningComponent, Service, ServiceRole};
+use etcdha_inventory::{HostFacts, Inventory};
 use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_model::{Refusal, RefusalId, Role};
+use etcdha_model::{Fix, Refusal, RefusalId, Role, advice};
 
 use super::TriedNode;
 use crate::guards::next_start::ensure_restart_keeps_members;
+use crate::request::{Backup, RemoveRequest, Request, WorkflowRequest};
 
-/// Checks that the member which this service would start can neither expel the others nor begin a new
-/// cluster on an empty disk.
+/// Checks that the member which this service would start can neither expel the others nor begin
+/// another cluster.
 ///
 /// # Errors
 /// It could do one of those, or that is unknown.
@@ -36,20 +37,67 @@ pub fn ensure_harmless_start(
         return Ok(());
     }
     ensure_restart_keeps_members(name, setup, &FlagChanges::new())?;
+    if let Some(what) = foreign_data(inventory, node.host) {
+        // The removal sets the member's manifest and data aside, so that the service can start without them.
+        let removal = RemoveRequest {
+            keep_apiservers: true,
+            ..RemoveRequest::new(name)
+        };
+        let fix = if setup.unit.is_some() {
+            Fix::request(Request::replace(name))
+        } else {
+            Fix::request(Request::Remove(removal)).followed_by(Request::repair_of(name))
+        };
+        return Err(Refusal::new(
+            RefusalId::TwoClusters,
+            format!("on {name}, {what}"),
+            unless_written(node.host, fix),
+        ));
+    }
     let has_log = node.host.data.known().is_some_and(|data| data.has_log);
+    let has_quorum = inventory.etcd.known().is_some_and(|view| view.has_quorum);
     // A member whose first list names others asks them, and exits if they know it already.
     let asks_others = setup.value("initial-cluster-state") == Some("existing")
-        || (setup.list("initial-cluster").len() > 1
-            && inventory.etcd.known().is_some_and(|view| view.has_quorum));
+        || (setup.list("initial-cluster").len() > 1 && has_quorum);
     if has_log || asks_others {
         return Ok(());
     }
+    let for_lost_data = match &inventory.declared {
+        Some(spec) if !has_quorum => WorkflowRequest::restore(Backup::of(spec), &[]).into(),
+        _ => Request::replace(name),
+    };
     let what = format!(
         "{name} has no data of etcd, so starting {} there would begin an empty cluster",
         service.name
     );
-    let fix = "put the data back first, or replace the member; doctor says which";
+    let fix = advice!("put the data back first; if it is lost: {}", for_lost_data);
     Err(Refusal::new(RefusalId::NewerDataLeft, what, fix))
+}
+
+/// Describes the data of a stopped member if it is not that of the running cluster, as after a restore by
+/// hand on one host. The first member's data has the same ids then, but lists no other member.
+pub fn foreign_data(inventory: &Inventory, host: &HostFacts) -> Option<String> {
+    let view = inventory
+        .etcd
+        .known()
+        .filter(|view| view.has_quorum && host.process.is_absent())?;
+    let (_, cluster) = host.log_owner.known()?;
+    let is_alone = host
+        .database
+        .known()
+        .is_some_and(|stored| stored.members.len() == 1 && view.members.len() > 1);
+    let path = host.data.known()?.path.display();
+    (*cluster != view.cluster_id || is_alone)
+        .then(|| format!("etcd would start a second cluster from the data in {path}"))
+}
+
+/// Leaves advice that gives up such data to a person, unless no client has written to it.
+pub fn unless_written(host: &HostFacts, fix: Fix) -> Fix {
+    if host.trouble.known().is_some_and(|it| it.has_no_writes) {
+        fix
+    } else {
+        fix.when("if you don't need what was written to that data")
+    }
 }
 
 /// Returns the components that run and don't work although their apiserver does, each with the reason.

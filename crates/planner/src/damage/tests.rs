@@ -5,17 +5,18 @@ use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
 use etcdha_inventory::programs::{
     FrozenProcess, LintViolation, NodeHealth, Service, ServiceRole, ServiceState,
 };
-use etcdha_inventory::{Access, Fact, Inventory};
+use etcdha_inventory::{Access, Fact, Inventory, Runs, Trouble, UnfinishedRun};
 use etcdha_manifest::lint::{Severity, all_rules};
-use etcdha_model::RefusalId;
+use etcdha_model::{ClusterId, MemberId, RefusalId};
 use etcdha_plan::{Action, Plan};
 
 use super::files::{Remedy, damaged_files};
 use crate::Options;
-use crate::commands::repair;
+use crate::commands::{repair, replace};
 use crate::examine::doctor::Examination;
 use crate::findings::{Danger, FindingId};
-use crate::request::RepairRequest;
+use crate::request::{AddRequest, RemoveRequest, RepairRequest, Request};
+use crate::simulator::predict;
 
 const CA: &str = "/etc/kubernetes/pki/etcd/ca.crt";
 const CERTIFICATE: &str = "/etc/kubernetes/pki/etcd/server.crt";
@@ -178,13 +179,7 @@ fn a_file_that_a_person_has_edited_is_left_to_them() {
 #[test]
 fn lost_data_is_replaced_only_from_a_quorum_of_others() {
     for (members, expected) in [
-        (
-            3,
-            &[
-                "etcdha member remove m1 --allow-quorum-risk",
-                "etcdha member add m1",
-            ][..],
-        ),
+        (3, &["etcdha member replace m1 --allow-quorum-risk"][..]),
         (2, &[]),
         (1, &[]),
     ] {
@@ -245,24 +240,149 @@ fn the_lowest_broken_part_comes_first() {
 
 #[test]
 fn doctor_reports_every_rule_of_lint() {
-    for rule in all_rules() {
+    let of_manifests = all_rules().map(|rule| (rule.id, rule.severity == Severity::Error));
+    let of_balancers = etcdha_manifest::frontend::lint::RULES
+        .iter()
+        .map(|rule| (rule.id, rule.id == "F003"));
+    for (id, is_urgent) in of_manifests.chain(of_balancers) {
         let mut inventory = healthy(3);
         inventory.etcd = Fact::NotCollected;
         inventory.lint = Fact::Known(vec![LintViolation {
-            rule: rule.id.to_owned(),
+            rule: id.to_owned(),
             node: "m1".to_owned(),
             place: "etcd.yaml:1".to_owned(),
             message: "wrong".to_owned(),
             fix: "correct it".to_owned(),
         }]);
         let found = examine(&inventory).findings;
-        let reported = found
-            .iter()
-            .find(|it| it.id == FindingId::LintRule(rule.id));
-        let expected = match rule.severity {
-            Severity::Error => Some(Danger::Warning),
-            Severity::Warning | Severity::Info => Some(Danger::Notice),
+        let reported = found.iter().find(|it| it.id == FindingId::LintRule(id));
+        assert_eq!(
+            reported.map(|it| it.danger == Danger::Warning),
+            Some(is_urgent),
+            "{id}"
+        );
+        assert_eq!(id.parse(), Ok(FindingId::LintRule(id)));
+    }
+}
+
+/// Each of these is something that `node repair` corrects by itself.
+const FAULTS: [fn(&mut Inventory); 6] = [
+    |it| on_first_node(it, CONFIG).damage = Some(Damage::Zeros),
+    |it| first_node(it).services[0].state = ServiceState::Stopped,
+    |it| first_node(it).services[0].state = ServiceState::Frozen,
+    |it| first_node(it).services[0].starts_at_boot = false,
+    |it| {
+        first_node(it).frozen.push(FrozenProcess {
+            program: "etcd".to_owned(),
+            pid: 7,
+            started: 1,
+        });
+    },
+    |it| {
+        on_first_node(it, KEY).damage = Some(Damage::Closed {
+            user: "etcd".to_owned(),
+            uid: 9,
+            gid: 9,
+            blocker: KEY.into(),
+        });
+    },
+];
+
+#[test]
+fn a_repair_that_is_killed_after_any_step_is_finished_by_the_next() {
+    for chosen in 1..1 << FAULTS.len() {
+        let mut broken = healthy(3);
+        for (index, fault) in FAULTS.iter().enumerate() {
+            if chosen & (1 << index) != 0 {
+                fault(&mut broken);
+            }
+        }
+        assert!(!examine(&broken).is_healthy(), "{chosen:b}");
+        let steps = plan(&broken, false).unwrap().steps;
+        for done in 0..=steps.len() {
+            let killed = predict(broken.clone(), &steps[..done]);
+            let rest = plan(&killed, false).unwrap().steps;
+            let after = predict(killed, &rest);
+            assert!(examine(&after).is_healthy(), "{chosen:b} after {done}");
+            assert!(
+                plan(&after, false).unwrap().is_empty(),
+                "{chosen:b} after {done}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_member_that_serves_is_replaced_only_if_its_data_is_lost() {
+    let phases = |inventory: &Inventory| {
+        replace::phases(
+            inventory,
+            (&name(1), &name(1)),
+            &AddRequest::new(Vec::new()),
+            &RemoveRequest::default(),
+        )
+    };
+    let mut inventory = healthy(3);
+    assert_eq!(phases(&inventory).unwrap_err().id, RefusalId::MemberLives);
+    on_first_node(&mut inventory, DATABASE).damage = Some(Damage::Missing);
+    assert!(matches!(
+        phases(&inventory).unwrap()[..],
+        [Request::Remove(_), Request::Add(_)]
+    ));
+}
+
+#[test]
+fn data_that_was_restored_by_hand_is_never_started_and_given_up_only_without_writes() {
+    let mut inventory = healthy(3);
+    inventory.etcd = Fact::Known(view(&[(1, false), (2, true), (3, true)]));
+    first_node(&mut inventory).services[0].state = ServiceState::Stopped;
+    let host = &mut inventory.hosts[0];
+    host.process = Fact::Absent;
+    host.trouble = Fact::Known(Trouble::default());
+    host.log_owner = Fact::Known((MemberId(99), ClusterId(99)));
+    assert_eq!(plan(&inventory, false).err(), Some(RefusalId::TwoClusters));
+    assert_eq!(automatic_commands(&inventory), [""; 0]);
+
+    inventory.hosts[0]
+        .trouble
+        .known_mut()
+        .unwrap()
+        .has_no_writes = true;
+    assert_eq!(
+        automatic_commands(&inventory),
+        [
+            "etcdha member remove m1 --keep-apiservers",
+            "etcdha node repair m1"
+        ]
+    );
+}
+
+#[test]
+fn only_its_own_unfinished_run_is_resumed() {
+    for (is_by_doctor, expected) in [(true, &["etcdha resume"][..]), (false, &[])] {
+        let mut inventory = healthy(3);
+        let run = UnfinishedRun {
+            description: String::new(),
+            is_running: false,
+            allows_repairs: false,
+            is_by_doctor,
         };
-        assert_eq!(reported.map(|it| it.danger), expected, "{}", rule.id);
+        inventory.runs = Fact::Known(Runs {
+            unfinished: Some(run),
+            ..Runs::default()
+        });
+        assert_eq!(automatic_commands(&inventory), expected);
+    }
+}
+
+#[test]
+fn a_member_that_the_operator_has_removed_is_not_brought_back() {
+    let mut inventory = healthy(3);
+    on_first_node(&mut inventory, DATABASE).damage = Some(Damage::Missing);
+    for (removed, repairs) in [(2, 1), (1, 0)] {
+        let mut runs = Runs::default();
+        runs.removals.on_purpose.push(name(removed));
+        inventory.runs = Fact::Known(runs);
+        assert_eq!(automatic_commands(&inventory).len(), repairs);
     }
 }

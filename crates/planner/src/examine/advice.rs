@@ -5,12 +5,13 @@
 
 use etcdha_inventory::{Access, Expiring, Expiry, Fact, HostFacts, Inventory};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{NodeName, RefusalId, Role};
+use etcdha_model::{NodeName, RefusalId, Role, advice};
 use etcdha_pki::check::{Rule, WARN_DAYS};
 use jiff::Timestamp;
 
 use crate::commands::roles::listed;
 use crate::commands::try_guards;
+use crate::damage::files::lacks_certificates_and_signer;
 use crate::findings::{Finding, FindingId, Fix};
 use crate::guards::agreement::ensure_removal_is_survived;
 use crate::guards::known::require_cluster;
@@ -30,6 +31,7 @@ pub(super) fn adapt(findings: &mut [Finding], inventory: &Inventory) {
             widen_renewal(fix, inventory);
         }
         avoid_crash(fix, inventory);
+        require_signing_key(fix, inventory);
         add_obstacles(fix, inventory);
     }
 }
@@ -126,6 +128,24 @@ fn avoid_crash(fix: &mut Fix, inventory: &Inventory) {
     }
 }
 
+/// Replaces the advice to replace a member whose host has also lost the only copy of the CA's key.
+fn require_signing_key(fix: &mut Fix, inventory: &Inventory) {
+    let Some(Request::Replace { new: name, .. }) = fix.command.as_ref().map(|it| &it.request)
+    else {
+        return;
+    };
+    if lacks_certificates_and_signer(inventory, name) {
+        *fix = advice!(
+            "put the CA and its key back where pki.ca names them, then: {}; if that key is lost: {}, \
+             take {name} out of the cluster file, point pki.ca at the same paths on another member, \
+             run {} --allow-quorum-risk, and add {name} again",
+            Request::replace(name),
+            Request::remove(name),
+            CertificateRequest::ROTATE_CA
+        );
+    }
+}
+
 fn add_obstacles(fix: &mut Fix, inventory: &Inventory) {
     let Some(command) = &mut fix.command else {
         return;
@@ -141,7 +161,11 @@ fn add_obstacles(fix: &mut Fix, inventory: &Inventory) {
     };
     fix.obstacles.clear();
     // A removal lowers the tolerance for good, so its risk is advised only if the member joins again.
-    let rejoins = matches!(command.request, Request::Remove(_)) && fix.next.is_some();
+    let rejoins = match command.request {
+        Request::Remove(_) => fix.next.is_some(),
+        Request::Replace { .. } => command.allow_quorum_risk,
+        _ => false,
+    };
     let mut refusal = refusal_with(rejoins);
     let only_pauses = !matches!(
         command.request,

@@ -159,7 +159,10 @@ impl Link {
 /// Returns true if `effect` is in a layer that needs what `cause` says is broken.
 fn depends_on(effect: &Finding, cause: &Finding) -> bool {
     let (of_cause, of_effect) = (cause.id.nature(), effect.id.nature());
-    let is_below = (cause.layer, of_cause) < (effect.layer, of_effect);
+    // A balancer is a part of the endpoint, and its exit says more than a failed request does.
+    let is_part = cause.layer == effect.layer
+        && (cause.id, effect.id) == (FindingId::ServiceExits, FindingId::EndpointFails);
+    let is_below = is_part || (cause.layer, of_cause) < (effect.layer, of_effect);
     // A symptom only explains what lies in a higher layer, and no exit with an error of its own.
     if of_cause == Nature::Symptom && effect.id == FindingId::ComponentExits {
         return false;
@@ -350,6 +353,18 @@ mod tests {
         let groups = outline(&findings);
         assert_eq!(groups.len(), 1, "{groups:?}");
         assert!(groups[0].starts_with("warning host-unreachable: "));
+    }
+
+    #[test]
+    fn a_balancer_that_exits_explains_the_dead_endpoint() {
+        let findings = [
+            finding(Id::EndpointFails).with_danger(Danger::Critical),
+            finding(Id::ServiceExits).on("m1").in_layer(Layer::Endpoint),
+        ];
+        assert_eq!(
+            outline(&findings),
+            ["critical service-exits: endpoint-fails"]
+        );
     }
 
     #[test]

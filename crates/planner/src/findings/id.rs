@@ -43,6 +43,7 @@ macro_rules! finding_ids {
                     $(Self::$variant => Area::$area,)+
                     Self::CertificateRule(_) => Area::Certificates,
                     Self::HostRule(_) => Area::Hosts,
+                    Self::LintRule(id) if id.starts_with('F') => Area::Kubernetes,
                     Self::LintRule(_) => Area::Etcd,
                 }
             }
@@ -87,7 +88,7 @@ finding_ids! {
     EtcdUnreachable "etcd-unreachable" Etcd Critical;
     /// No host has the data of a member, or the files that start one.
     EtcdNotSetUp "etcd-not-set-up" Etcd Critical;
-    /// The cluster has lost the data that a schedule has saved, and has started again without any.
+    /// The cluster has lost its data, and has started again without any.
     StartedEmpty "started-empty" Etcd Critical;
     /// etcd's authentication keeps etcdha out.
     UserNeeded "user-needed" Etcd Warning;
@@ -331,6 +332,11 @@ impl FindingId {
         own.chain(certificates.map(Self::CertificateRule))
             .chain(hosts.map(Self::HostRule))
             .chain(etcdha_manifest::lint::all_rules().map(|rule| Self::LintRule(rule.id)))
+            .chain(
+                etcdha_manifest::frontend::lint::RULES
+                    .iter()
+                    .map(|rule| Self::LintRule(rule.id)),
+            )
     }
 
     /// Renders the Markdown page that lists the ids.
@@ -339,7 +345,8 @@ impl FindingId {
 
 Every finding of [`etcdha doctor`](../guides/monitoring.md) has one of these ids, or the id of a
 rule of [`certs check`](certificate-rules.md), [`node check`](node-rules.md) or
-[`lint`](lint-rules.md). `doctor --ignore ID` accepts a finding. The danger below is the usual one;
+[`lint`](lint-rules.md), also [for load balancers](frontend-rules.md).
+`doctor --ignore ID` accepts a finding. The danger below is the usual one;
 it is higher where a fault stops the whole cluster.
 
 | Id | Area | Danger | Found |

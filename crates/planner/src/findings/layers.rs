@@ -40,10 +40,11 @@ impl Layer {
             "containerd" | "crio" => Self::Runtime,
             "kubelet" => Self::Kubelet,
             "etcd" => Self::Etcd,
-            "kube-apiserver" => Self::Apiserver,
+            // With a damaged kubeconfig, the apiserver seems to be down.
+            "kube-apiserver" | "kubectl" => Self::Apiserver,
             "kube-scheduler" | "kube-controller-manager" => Self::Components,
             "kube-proxy" => Self::Nodes,
-            "etcdha-follow" | "etcdha-snapshot.timer" => Self::Backups,
+            "etcdha-follow" | "etcdha-snapshot" | "etcdha-snapshot.timer" => Self::Backups,
             _ => Self::Endpoint,
         }
     }

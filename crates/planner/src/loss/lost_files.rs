@@ -240,6 +240,10 @@ impl Master {
         self.stacked.is_some_and(|member| member.role == role)
     }
 
+    pub fn runs(&self, program: &str) -> bool {
+        !self.stopped.contains(&program)
+    }
+
     pub fn lacks_etcd_manifest(&self) -> bool {
         self.stacked.is_some() && self.etcd.is_none()
     }

@@ -133,8 +133,9 @@ fn fallback_access(
 
 async fn query(mut row: ApiserverRow, access: Option<ApiAccess>) -> ApiserverRow {
     if let Some(access) = access {
-        row.ready = ensure_ready(&access).await;
-        row.version = version(&access).await.ok();
+        let (ready, version) = tokio::join!(ensure_ready(&access), version(&access));
+        row.ready = ready;
+        row.version = version.ok();
     }
     row
 }

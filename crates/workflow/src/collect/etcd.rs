@@ -16,6 +16,13 @@ use jiff::Timestamp;
 
 use super::{Collector, Purpose};
 
+/// An operator may delete one of these, but not all.
+const KUBEADM_OBJECTS: [&str; 3] = [
+    "/registry/configmaps/kube-system/kubeadm-config",
+    "/registry/configmaps/kube-public/cluster-info",
+    "/registry/clusterrolebindings/kubeadm:kubelet-bootstrap",
+];
+
 impl Collector<'_> {
     /// `restored` is the cluster that the latest restore has created, which is preferred to others.
     pub(super) fn etcd(
@@ -85,6 +92,40 @@ impl Collector<'_> {
         else {
             return Fact::NotCollected;
         };
+        self.read_from(view, access, async |connection| {
+            read_kube_system(connection, &saved.key).await
+        })
+    }
+
+    /// Looks for what `kubeadm init` puts into every cluster. The fact is absent if etcd has no data of
+    /// Kubernetes under the default prefix.
+    pub(super) fn has_kubeadm_objects(&self, inventory: &Inventory) -> Fact<bool> {
+        let has_joined = inventory
+            .hosts
+            .iter()
+            .any(|host| host.health.known().is_some_and(|it| it.has_joined));
+        let view = inventory.etcd.known().filter(|_| has_joined);
+        let (Some(view), Ok(access)) = (view, self.sources.access) else {
+            return Fact::NotCollected;
+        };
+        self.read_from(view, access, async |connection| {
+            for key in KUBEADM_OBJECTS {
+                if connection.read_key_at(key, Revision(0)).await?.is_some() {
+                    return Ok(Some(true));
+                }
+            }
+            Ok(read_kube_system(connection, KubeSystem::DEFAULT_KEY)
+                .await?
+                .map(|_| false))
+        })
+    }
+
+    fn read_from<T>(
+        &self,
+        view: &ClusterView,
+        access: &ClusterAccess,
+        read: impl AsyncFnOnce(&Connection) -> Result<Option<T>, ClusterError>,
+    ) -> Fact<T> {
         let Some(member) = view.members.iter().find(|member| member.read.is_ok()) else {
             return Fact::Unreadable("no member serves reads".to_owned());
         };
@@ -97,7 +138,7 @@ impl Collector<'_> {
         );
         let read = async {
             let connection = Connection::to_any(&urls, access).await?;
-            read_kube_system(&connection, &saved.key).await
+            read(&connection).await
         };
         Fact::of(self.wait(read))
     }

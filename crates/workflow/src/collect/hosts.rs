@@ -41,7 +41,7 @@ const OF_SERVERS: [Part; 7] = [
 ];
 
 /// The parts for which the workers are visited, too. Other commands spare them the login.
-const OF_ALL_NODES: [Part; 2] = [Part::Leftovers, Part::Drills];
+const OF_ALL_NODES: [Part; 3] = [Part::Leftovers, Part::Drills, Part::Health];
 
 impl Collector<'_> {
     /// Collects what does not depend on any server's answer.

@@ -121,11 +121,14 @@ fn read_data(
         || path.join("member/wal"),
         |setup| setup.log_dir(spec, &node.name),
     );
-    let entries = files::list(node.path(path))?.into_iter();
-    let removed = entries.filter(|name| name.starts_with(REMOVED));
+    let entries = files::list(node.path(path))?;
+    let has_log = stat::exists(node.path(&log))?;
+    let has_remains = !has_log && entries.iter().any(|name| name == "member");
+    let removed = entries.into_iter().filter(|name| name.starts_with(REMOVED));
     Ok(DataDirectory {
         path: path.to_owned(),
-        has_log: stat::exists(node.path(&log))?,
+        has_log,
+        has_remains,
         log,
         free_bytes: Fact::read(node.free_bytes(path).map(Some)),
         removed: removed.map(|name| path.join(name)).collect(),

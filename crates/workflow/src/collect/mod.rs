@@ -204,6 +204,8 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
     // The calling thread belongs to the runtime, and so must not wait for a request.
     inventory.etcd_details.kube_system =
         thread::scope(|scope| join(scope.spawn(|| collector.kube_system(&inventory))));
+    inventory.etcd_details.has_kubeadm_objects =
+        thread::scope(|scope| join(scope.spawn(|| collector.has_kubeadm_objects(&inventory))));
     inventory.flawed_tls_files = collector.flawed_tls_files(&inventory);
     inventory.signing_key = collector.signing_key(&inventory);
     tracing::debug!(?parts, elapsed = ?begin.elapsed(), "collected the inventory");

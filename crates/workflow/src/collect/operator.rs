@@ -103,6 +103,7 @@ impl<'a> Collector<'a> {
                         description: found.to_string(),
                         is_running: found.is_running,
                         allows_repairs: found.allows_repairs(),
+                        is_by_doctor: found.receipt.is_by_doctor,
                     });
             Fact::Known(Runs {
                 unfinished,

@@ -10,7 +10,7 @@ use etcdha_host::{probe, stat, systemd};
 use etcdha_inventory::{CertificateFault, EtcdSetup, Fact, HostFacts, Trouble};
 use etcdha_model::{Host, MemberSpec, Scheme, Topology};
 use etcdha_pki::inspect::{certificates, covers, first_certificate};
-use etcdha_plan::{data_damage, etcd_failure};
+use etcdha_plan::{client_writes, data_damage, etcd_failure};
 use jiff::Timestamp;
 
 use super::member_host;
@@ -32,6 +32,8 @@ pub(super) fn add(spec: &Cluster, member: &MemberSpec, now: Timestamp, host: &mu
             let has_log = host.data.known().is_some_and(|data| data.has_log);
             if has_log && host.process.is_absent() {
                 trouble.damage = damage(spec, &node, setup);
+                let writes = client_writes(&node, &setup.log_dir(spec, &node.name));
+                trouble.has_no_writes = writes.is_ok_and(|writes| writes.is_none());
             }
             Some(trouble)
         })),

@@ -2,6 +2,7 @@
 
 use etcdha_clients::etcd::{ClusterAccess, observe_settled};
 use etcdha_inventory::Part;
+use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::matching::MatchBy;
 use etcdha_model::MemberSpec;
 use etcdha_planner::Request;
@@ -32,7 +33,16 @@ pub async fn replace(
     add: MemberAddRequest,
     access: &ClusterAccess,
 ) -> Result<MemberChange, ObserveError> {
-    let inventory = collect_for_removal(&remove, access, &TO_CHOOSE)?;
+    let mut inventory = collect_for_removal(&remove, access, &TO_CHOOSE)?;
+    // Only its files can show why a member that serves has to be replaced, and reading them takes time.
+    let are_all_healthy = inventory
+        .etcd
+        .known()
+        .is_some_and(|view| view.members.iter().all(MemberView::is_healthy));
+    if old.name == new.name && are_all_healthy {
+        inventory =
+            collect_for_removal(&remove, access, &[&TO_CHOOSE[..], &[Part::Health]].concat())?;
+    }
     let requests = replace::phases(&inventory, (&old.name, &new.name), &add, &remove)?;
     let phases = requests.into_iter().filter_map(|request| match request {
         Request::Add(request) => Some(Phase::Add(add.with(request))),

@@ -47,6 +47,9 @@ fn add_receipt(found: &mut PendingRemovals, spec: &ClusterSpec, receipt: &Receip
                 found
                     .leaving
                     .extend(receipt.is_unfinished().then_some(remove.id));
+                if record.state.has_begun() && !receipt.is_by_doctor {
+                    found.on_purpose.extend(remove.name.parse::<NodeName>());
+                }
                 if record.state.has_begun() && retired != Some(remove.name.as_str()) {
                     mark_clean(found, &remove.name);
                     found.uncleaned.extend(remove.name.parse::<NodeName>());
@@ -90,6 +93,7 @@ fn record_promotion(
             .extend(nodes.filter(|node| names.contains(&node.to_string())));
     }
     found.superseded.retain(|name| name != joined);
+    found.on_purpose.retain(|name| name != joined);
 }
 
 /// Records a restore. Members that were in the cluster file then, but are not in the restored
@@ -101,6 +105,9 @@ fn record_restore(
     receipt: &Receipt,
 ) {
     found.restored = Some(cluster.cluster_id);
+    found
+        .on_purpose
+        .retain(|name| cluster.members.iter().all(|it| it.on != *name));
     for known in receipt.cluster.iter().flat_map(|it| &it.members) {
         mark_clean(found, known.name.as_str());
         let is_same = |it: &MemberSpec| {

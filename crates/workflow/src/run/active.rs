@@ -51,6 +51,7 @@ impl Run {
             ..self.invocation.request.clone()
         });
         receipt.is_repair = is_repair;
+        receipt.is_by_doctor = self.invocation.is_repair;
         scope.record_in(&mut receipt);
         locked(&self.baseline).ignore(receipt.file_name());
         let journal = Journal::begin(receipt, &self.receipts(), copies);

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use etcdha_host::node::receipts_on;
 use etcdha_host::{Host, HostPath, Hosts, files, parallel_map};
-use etcdha_plan::{ClusterRecord, Receipt, ReceiptError, Request, RunResult};
+use etcdha_plan::{ClusterRecord, InitPart, Receipt, ReceiptError, Request, RunResult};
 use etcdha_planner::commands::release::needs_snapshot;
 
 use crate::receipts::owner::{Owner, owner};
@@ -100,11 +100,11 @@ impl Unfinished {
         let mut begun = steps.filter(|(_, record)| record.state.has_begun());
         !begun.any(|(step, _)| match &step.action {
             Action::SetService(service) => !service.runs && service.unit != "kubelet",
+            Action::KubeadmInit(init) => init.part != InitPart::Preflight,
             Action::StopPod(_)
             | Action::StopService(_)
             | Action::SwapData(_)
             | Action::RetireMember(_)
-            | Action::KubeadmInit(_)
             | Action::KubeadmReset(_) => true,
             _ => false,
         })

@@ -115,6 +115,22 @@ impl ComponentPod {
         files.map(|file| file.path).collect()
     }
 
+    /// The configuration files that it can find only in its image, because no volume covers them.
+    pub fn unmounted_configuration_files(&self) -> Vec<&Path> {
+        let is_mounted = |path: &&Path| {
+            items(&self.container()["volumeMounts"])
+                .filter_map(|mount| mount["mountPath"].as_str())
+                .any(|mount| path.starts_with(mount))
+        };
+        let paths = CONFIGURATION_FLAGS
+            .iter()
+            .filter_map(|flag| self.flag(flag))
+            .map(Path::new);
+        paths
+            .filter(|path| path.is_absolute() && !is_mounted(path))
+            .collect()
+    }
+
     /// Returns the file on the host that a configuration file names by `path`, such as the settings
     /// of an admission plugin or a webhook's certificate. `file` is that file's path on the host.
     pub fn file_named_in(

@@ -277,3 +277,15 @@ fn a_lost_address_that_another_member_has_now_is_refused() {
         "{refusal:?}"
     );
 }
+
+#[test]
+fn a_member_whose_disk_has_moved_is_found_where_it_answers() {
+    let spec = request("").spec;
+    let mut view = view(&[(1, true), (2, true), (3, true)]);
+    assert!(listed(&spec, &spec.members[1], &view).is_none());
+    view.members[1].seen_at = Some(spec.client_url(&spec.members[1]));
+    assert_eq!(
+        listed(&spec, &spec.members[1], &view).unwrap().info.id,
+        MemberId(2)
+    );
+}

@@ -14,7 +14,7 @@ use etcdha_inventory::kubernetes::{ComponentHealth, ProbeResult, ProxySync};
 use etcdha_model::{NodeName, counted, some_of};
 
 use super::evaluate::ControlPlaneStatus;
-use crate::findings::{Finding, FindingId};
+use crate::findings::{Danger, Finding, FindingId};
 
 /// Newer patch releases of kubeadm issue a client certificate that needs this binding, and `kubeadm
 /// join` does not create it (kubernetes/kubeadm issue 3310).
@@ -44,6 +44,22 @@ pub(super) fn judge(facts: &ControlPlaneFacts, status: &mut ControlPlaneStatus) 
     kube_proxies(behaviour, status);
     dns(&facts.masters, behaviour, status);
     pod_nodes(&facts.masters, behaviour, status);
+}
+
+/// A kube-proxy that does not work is a fault, however many masters there are.
+pub(super) fn judge_single_master(facts: &ControlPlaneFacts, status: &mut ControlPlaneStatus) {
+    let Some(behaviour) = &facts.behaviour else {
+        return;
+    };
+    let mut found = ControlPlaneStatus::default();
+    kube_proxies(behaviour, &mut found);
+    status.notes.extend(
+        found
+            .weaknesses
+            .into_iter()
+            .map(|it| it.with_danger(Danger::Warning)),
+    );
+    status.unchecked.append(&mut found.unchecked);
 }
 
 /// Each node needs each apiserver, because the Service `kubernetes` leads to all of them.

@@ -101,6 +101,7 @@ pub fn evaluate(
             },
         );
         evaluation.note_undeclared_nodes();
+        behaviour::judge_single_master(facts, &mut evaluation.status);
     } else {
         evaluation.status.unchecked.clone_from(&facts.unchecked);
         if let Some(names) = evaluation.undeclared_nodes() {

@@ -214,6 +214,10 @@ fn each_dependency_on_one_master_is_found() {
             }
         },
     );
+    expect(
+        "no-endpoint: only m1 has the endpoint's address 10.0.0.100, so the nodes would lose the API with m1",
+        |case| case.facts.only_holder = Some(("m1".parse().unwrap(), ip("10.0.0.100"))),
+    );
     expect("single-component: only m1 has kube-scheduler", |case| {
         case.facts.nodes[1..]
             .iter_mut()

@@ -7,6 +7,7 @@ use etcdha_inventory::{CertificateFault, Fact, Inventory, Releases, Trouble};
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, Topology, bytes, shell_word};
 
 use crate::Request;
+use crate::damage::programs::{foreign_data, unless_written};
 use crate::examine::pods::{put_back_for_member, restore_files};
 use crate::examine::release_notes::change_of_release;
 use crate::findings::Fix;
@@ -62,6 +63,7 @@ pub(super) struct Facts {
     runs: Option<bool>,
     /// Its service, if it is not a static pod.
     unit: Option<String>,
+    manifest: Option<PathBuf>,
     /// True if etcdha can and may start it.
     may_start: bool,
     /// True if kubeadm has written its manifest, and can do so again.
@@ -72,6 +74,8 @@ pub(super) struct Facts {
     has_lost_more: bool,
     /// The command that puts lost files back, if it can repair this host.
     put_back: Option<Fix>,
+    /// What to say and to do if its data is not that of the running cluster.
+    foreign_data: Option<(String, Fix)>,
     releases: Releases,
     /// The command that gives it the minor release of its data, if it has another one.
     change_of_release: Option<Fix>,
@@ -97,7 +101,9 @@ impl Facts {
             let is_downgrade = *installed > to;
             change_of_release(Some(spec), to, is_downgrade, "the hosts that lack it")
         });
+        let replacement = unless_written(host, Request::replace(&member.name).into());
         Some(Self {
+            foreign_data: foreign_data(inventory, host).map(|cause| (cause, replacement)),
             releases,
             change_of_release,
             is_set_up: setup.is_some_and(|it| !it.lacks_config_file()),
@@ -105,6 +111,9 @@ impl Facts {
             data_dir: data.path.clone(),
             free_bytes: data.free_bytes.known().copied(),
             runs,
+            manifest: setup
+                .filter(|it| it.unit.is_none())
+                .map(|it| it.path.clone()),
             unit: setup.and_then(|setup| setup.unit.clone()),
             may_start: host.health.known().is_some_and(|it| it.has_systemd)
                 && (spec.is_static_pod(member) || spec.etcd.service.manage),
@@ -220,6 +229,9 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
     if let Some(damage) = &facts.trouble.damage {
         return Some((damage.clone(), Remedy::Rebuild));
     }
+    if let Some((cause, fix)) = facts.foreign_data.clone() {
+        return Some((cause, Remedy::of(fix)));
+    }
     if let Some(found) = wrong_release(facts) {
         return Some(found);
     }
@@ -229,7 +241,14 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
             let remedy = if DAMAGE.iter().any(|phrase| failure.contains(phrase)) {
                 Remedy::Rebuild
             } else {
-                then_start(Fix::action(format!("correct that on {name}")))
+                let place = facts
+                    .manifest
+                    .as_ref()
+                    .map(|path| format!(", in {} or in what it names", path.display()));
+                then_start(Fix::action(format!(
+                    "correct that on {name}{}",
+                    place.unwrap_or_default()
+                )))
             };
             Some((format!("etcd has exited with: {failure}"), remedy))
         }

@@ -5,11 +5,9 @@ use etcdha_inventory::needed_files::{Damage, FileKind};
 use etcdha_model::{ClusterSpec, NodeName, advice};
 
 use super::Examination;
-use crate::damage::files::{Chore, DamagedFile, Remedy, damaged_files};
+use crate::damage::files::{Chore, DamagedFile, OwnService, Remedy, damaged_files};
 use crate::findings::{Danger, Finding, FindingId, Fix, Layer};
-use crate::request::{
-    AddRequest, Backup, RemoveRequest, RepairRequest, SnapshotRequest, WorkflowRequest,
-};
+use crate::request::{Backup, FrontEndRequest, RepairRequest, SnapshotRequest, WorkflowRequest};
 use crate::{Command, Request};
 
 impl Examination {
@@ -51,7 +49,12 @@ impl Examination {
 }
 
 fn is_done_together(one: Remedy<'_>, other: Remedy<'_>) -> bool {
-    let needs_more = |remedy| matches!(remedy, Remedy::ByHand(_) | Remedy::ReplaceMember { .. });
+    let needs_more = |remedy| {
+        matches!(
+            remedy,
+            Remedy::ByHand(_) | Remedy::Install(_) | Remedy::ReplaceMember { .. }
+        )
+    };
     one == other || (!needs_more(one) && !needs_more(other))
 }
 
@@ -105,23 +108,19 @@ fn describe(name: &NodeName, files: &[&DamagedFile<'_>]) -> Finding {
 fn advice(spec: &ClusterSpec, name: &NodeName, files: &[&DamagedFile<'_>]) -> Fix {
     match files[0].remedy {
         Remedy::ByHand(chore) => return by_hand(spec, name, chore, files[0]),
-        // `member replace` refuses a member that works. The copy that this gives up is lost already.
-        Remedy::ReplaceMember { is_healthy: true } => {
-            let command = Some(Command {
-                request: Request::Remove(RemoveRequest::new(name)),
-                allow_quorum_risk: true,
-            });
+        // The member may still vote, but the copy that this gives up is lost already.
+        Remedy::ReplaceMember { is_healthy } => {
+            let command = Command {
+                request: Request::replace(name),
+                allow_quorum_risk: is_healthy,
+            };
             return Fix {
-                command,
+                command: Some(command),
                 ..Fix::default()
-            }
-            .followed_by(Request::Add(AddRequest::new(vec![name.clone()])));
+            };
         }
-        Remedy::ReplaceMember { .. } => {
-            return Fix::request(Request::Replace {
-                old: name.clone(),
-                new: name.clone(),
-            });
+        Remedy::Install(service) => {
+            return set_aside(name).followed_by(installation(service, name));
         }
         _ => {}
     }
@@ -144,11 +143,25 @@ fn advice(spec: &ClusterSpec, name: &NodeName, files: &[&DamagedFile<'_>]) -> Fi
     if files.iter().all(|it| is_restored(&it) && is_gone(it)) {
         return Fix::request(restore);
     }
+    set_aside(name).followed_by(restore)
+}
+
+fn set_aside(name: &NodeName) -> Fix {
     Fix::request(Request::Repair(RepairRequest {
         names: vec![name.clone()],
         set_aside: true,
     }))
-    .followed_by(restore)
+}
+
+fn installation(service: OwnService, name: &NodeName) -> Request {
+    match service {
+        OwnService::FrontEnd => Request::FrontEnd(FrontEndRequest::Install {
+            names: vec![name.clone()],
+            kind: Some("systemd".to_owned()),
+            image: None,
+        }),
+        OwnService::Backup => SnapshotRequest::InstallSchedule { is_declared: true }.into(),
+    }
 }
 
 fn by_hand(spec: &ClusterSpec, name: &NodeName, chore: Chore, first: &DamagedFile<'_>) -> Fix {
@@ -159,7 +172,9 @@ fn by_hand(spec: &ClusterSpec, name: &NodeName, chore: Chore, first: &DamagedFil
         Chore::Reinstall => repair.after(format!(
             "on {name}, install the same release of {program} again"
         )),
-        Chore::PutBack => repair.after(format!("on {name}, put your own copy of {path} back")),
+        Chore::Mount => repair.after(format!("on {name}, give the manifest of {program} a hostPath volume and a volumeMount for {path}")),
+Chore::InstallAgain(service) => advice!("on {name}, delete what is left of {path}, then run {} with the flags that you gave it before", installation(service, name)),
+Chore::PutBack => repair.after(format!("on {name}, put your own copy of {path} back")),
         Chore::WaitForApi => repair.when("once an apiserver is ready"),
         Chore::ChooseCluster => {
             let restore = WorkflowRequest::restore(Backup::of(spec), &["--replace-running"]);

@@ -115,6 +115,12 @@ impl Examination {
             Some(run) if run.is_running => {
                 self.add(Finding::new(FindingId::RunInProgress, &run.description));
             }
+            Some(run) if run.is_by_doctor => {
+                self.add(
+                    Finding::new(FindingId::RunUnfinished, &run.description)
+                        .with_request(WorkflowRequest::Resume),
+                );
+            }
             Some(run) => {
                 let finding = Finding::new(FindingId::RunUnfinished, &run.description);
                 let fix = Fix::request(WorkflowRequest::Resume)

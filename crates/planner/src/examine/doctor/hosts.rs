@@ -1,17 +1,20 @@
 //! The rules of `doctor` for the hosts: which could not be checked, and what is left on them.
 
 use crate::request::{Query, SetupRequest, WorkflowRequest};
-use etcdha_model::{NodeName, advice};
+use etcdha_model::{Fix, NodeName, advice};
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::KubeletNames;
 use etcdha_inventory::host_check::{CheckedNode, Rule};
+use etcdha_inventory::needed_files::FileKind;
+use etcdha_inventory::programs::KUBELET;
 use etcdha_inventory::{Access, Certificates, EtcdSetup, HostFacts, Inventory};
 use etcdha_manifest::etcd_declared::{QUOTA_FLAG, quota_in_effect};
 use etcdha_model::{ClusterSpec, MemberSpec, Role, Severity, shell_word, some_of};
 use jiff::SignedDuration;
 
 use super::Examination;
+use crate::damage::files::{DamagedFile, damaged_files};
 use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::{Finding, FindingId};
 
@@ -19,9 +22,24 @@ fn quota(setup: &EtcdSetup) -> Option<u64> {
     quota_in_effect(setup.value(QUOTA_FLAG)).filter(|_| !setup.settings.is_empty())
 }
 
-fn renamed_kubelet(host: &HostFacts) -> Option<Finding> {
-    let KubeletNames { certified, taken } = host.kubelet_names.known()?;
+fn renamed_kubelet(host: &HostFacts, inventory: &Inventory) -> Option<Finding> {
+    let KubeletNames { certified, taken } = host
+        .kubelet_names
+        .known()
+        .filter(|it| it.certified != it.taken)?;
     let name = &host.name;
+    // The name in another cluster's certificate says nothing about this host.
+    let is_credential = |it: &DamagedFile<'_>| {
+        it.node.name() == name
+            && it.file.program == KUBELET
+            && matches!(
+                it.file.kind,
+                FileKind::CertificateWithKey | FileKind::Kubeconfig
+            )
+    };
+    if damaged_files(inventory).iter().any(is_credential) {
+        return None;
+    }
     let message = format!(
         "the kubelet of {name} takes the name {taken} when it starts, but its certificate is for the \
          Node {certified}, so the API refuses it"
@@ -30,11 +48,11 @@ fn renamed_kubelet(host: &HostFacts) -> Option<Finding> {
         "on {name}, give the host its old name back, or add --hostname-override={certified} to \
          /var/lib/kubelet/kubeadm-flags.env; then restart the kubelet"
     );
-    (certified != taken).then(|| {
+    Some(
         Finding::new(FindingId::KubeletRenamed, message)
             .on(name.as_str())
-            .with_fix(fix)
-    })
+            .with_fix(fix),
+    )
 }
 
 fn has_services(inventory: &Inventory, name: &NodeName) -> bool {
@@ -52,7 +70,7 @@ impl Examination {
                 self.quotas.insert(member.etcd_name().to_owned(), quota);
             }
             self.add_leftovers(inventory, host);
-            self.findings.extend(renamed_kubelet(host));
+            self.findings.extend(renamed_kubelet(host, inventory));
             let failures = [
                 host.setup.failure(),
                 host.data.failure(),
@@ -130,10 +148,24 @@ impl Examination {
                 _ => Notice,
             };
             let nodes = groups.entry((danger, found.rule, &found.message, &found.fix));
-            nodes.or_default().insert(found.location.as_str());
+            nodes.or_default().insert(&found.location);
         }
         for ((danger, rule, message, fix), nodes) in groups {
-            let message = format!("{}: {message}", Vec::from_iter(nodes).join(", "));
+            let message = format!(
+                "{}: {message}",
+                Vec::from_iter(nodes.iter().map(|it| it.as_str())).join(", ")
+            );
+            // A host that has yet to join is prepared then, and is not broken now.
+            let is_repairable = *fix == SetupRequest::PREPARE.to_string()
+                && nodes.iter().all(|it| has_services(inventory, it));
+            let fix = if is_repairable {
+                Fix::request(SetupRequest::PrepareNodes {
+                    names: nodes.into_iter().cloned().collect(),
+                    packages: None,
+                })
+            } else {
+                Fix::action(fix)
+            };
             let finding = Finding::new(FindingId::HostRule(rule), message);
             self.add(finding.with_danger(danger).with_fix(fix));
         }

@@ -91,6 +91,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn admin_conf_is_not_advised_where_only_the_nodes_resolve_its_server() {
+        let kubeconfig = OwnKubeconfig {
+            path: "config".into(),
+            is_named: false,
+            clients: Vec::new(),
+            uncertified_server: None,
+        };
+        for vip in [None, "169.254.247.1".parse().ok()] {
+            let mut spec = etcdha_examples::spec_of(3);
+            spec.frontend.vip = vip;
+            let inventory = Inventory {
+                declared: Some(spec),
+                ..Inventory::default()
+            };
+            let fix = expiry(&kubeconfig, Timestamp::UNIX_EPOCH, &inventory)
+                .fix
+                .unwrap();
+            assert_eq!(
+                fix.to_string().contains("admin.conf"),
+                vip.is_none(),
+                "{fix}"
+            );
+        }
+    }
+
+    #[test]
     fn only_the_newest_certificate_for_this_cluster_counts() {
         let midnight = |day: &str| format!("{day}T00:00:00Z").parse().unwrap();
         let message = |is_ours: bool, day| {

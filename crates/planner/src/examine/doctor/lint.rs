@@ -2,6 +2,7 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::programs::LintViolation;
+use etcdha_manifest::frontend;
 use etcdha_manifest::lint::{Severity, all_rules};
 use etcdha_model::some_of;
 
@@ -15,6 +16,39 @@ const ABOUT_FIRST_START: [&str; 11] = [
 /// This rule counts the members in `--initial-cluster`, and the member list knows better.
 const EVEN_MEMBERS: &str = "M097";
 
+/// This rule finds a master that a load balancer does not lead to.
+const MASTER_LEFT_OUT: &str = "F003";
+
+/// Returns the id of each rule that applies, with its danger in this cluster.
+fn dangers(inventory: &Inventory) -> impl Iterator<Item = (&'static str, Danger)> {
+    let of_manifests = all_rules().filter_map(|rule| {
+        let is_outdated = inventory.etcd.known().is_some() && ABOUT_FIRST_START.contains(&rule.id);
+        let danger = match rule.severity {
+            _ if is_outdated && rule.id == EVEN_MEMBERS => return None,
+            Severity::Error if !is_outdated => Danger::Warning,
+            _ => Danger::Notice,
+        };
+        Some((rule.id, danger))
+    });
+    // The nodes' own requests show whether a balancer works, but not whether it knows every master.
+    let have_all_joined = inventory
+        .apiserver_rows()
+        .iter()
+        .all(|row| !row.pod.is_absent());
+    let of_balancers = frontend::lint::RULES.iter().map(move |rule| {
+        let is_urgent = rule.id == MASTER_LEFT_OUT && have_all_joined;
+        (
+            rule.id,
+            if is_urgent {
+                Danger::Warning
+            } else {
+                Danger::Notice
+            },
+        )
+    });
+    of_manifests.chain(of_balancers)
+}
+
 impl Examination {
     /// The hosts of a cluster usually break the same rules, so each rule gives one finding.
     pub(super) fn add_lint(&mut self, inventory: &Inventory) {
@@ -22,16 +56,8 @@ impl Examination {
             self.add_failure(FindingId::HostsNotChecked, why);
         }
         let violations = inventory.lint.known().map_or(&[][..], Vec::as_slice);
-        for rule in all_rules() {
-            let is_outdated =
-                inventory.etcd.known().is_some() && ABOUT_FIRST_START.contains(&rule.id);
-            let danger = match rule.severity {
-                _ if is_outdated && rule.id == EVEN_MEMBERS => continue,
-                _ if is_outdated => Danger::Notice,
-                Severity::Error => Danger::Warning,
-                Severity::Warning | Severity::Info => Danger::Notice,
-            };
-            let own = Vec::from_iter(violations.iter().filter(|it| it.rule == rule.id));
+        for (rule, danger) in dangers(inventory) {
+            let own = Vec::from_iter(violations.iter().filter(|it| it.rule == rule));
             let Some(LintViolation {
                 place,
                 message,
@@ -45,7 +71,7 @@ impl Examination {
             nodes.dedup();
             let message = format!("{}: {place}: {message}", some_of(nodes));
             self.add(
-                Finding::new(FindingId::LintRule(rule.id), message)
+                Finding::new(FindingId::LintRule(rule), message)
                     .with_danger(danger)
                     .with_fix(fix),
             );

@@ -10,7 +10,7 @@ use etcdha_model::{ClusterSpec, Endpoint, Role, bytes, some_of};
 use super::Examination;
 use crate::Request;
 use crate::damage::TriedNode;
-use crate::damage::programs::{ensure_harmless_start, stuck_components};
+use crate::damage::programs::{ensure_harmless_start, stuck_components, unless_written};
 use crate::examine::diagnose::SEGMENT_BYTES;
 use crate::findings::{Danger, Finding, FindingId, Fix, Layer};
 use crate::request::{AddRequest, FrontEndRequest, Query, RemoveRequest, WorkflowRequest};
@@ -46,13 +46,16 @@ fn of_service(inventory: &Inventory, node: TriedNode<'_>, service: &Service) -> 
             return None;
         }
         ServiceState::Stopped => {
-            let fix = match ensure_harmless_start(inventory, node, service) {
-                Ok(()) => repair,
-                Err(refusal) => refusal.advice().when(format!("because {}", refusal.what)),
+            let (obstacle, fix) = match ensure_harmless_start(inventory, node, service) {
+                Ok(()) => (String::new(), repair),
+                Err(refusal) => (
+                    format!(", and must not start yet: {}", refusal.what),
+                    refusal.advice(),
+                ),
             };
             Finding::new(
                 FindingId::ServiceStopped,
-                format!("{name}: {unit} is stopped"),
+                format!("{name}: {unit} is stopped{obstacle}"),
             )
             .with_fix(fix)
         }
@@ -138,12 +141,14 @@ fn not_set_up(inventory: &Inventory, spec: &ClusterSpec, node: TriedNode<'_>) ->
     let is_registered = node
         .is_registered(inventory)
         .filter(|_| !inventory.has_unfinished_run())?;
-    let has_apiserver = node
-        .host
-        .pods
-        .known()
-        .is_some_and(|master| !master.pods.is_empty());
-    if !is_registered {
+    let has_apiserver = node.has_control_plane();
+    // The label is the last step of a join.
+    let is_unlabelled = inventory
+        .control_plane
+        .known()?
+        .unlabelled_masters
+        .contains(name);
+    if !is_registered || is_unlabelled {
         let message = format!(
             "{name} has the manifests of a master, but is not set up, as after a kubeadm join that has failed"
         );
@@ -165,7 +170,8 @@ fn not_set_up(inventory: &Inventory, spec: &ClusterSpec, node: TriedNode<'_>) ->
             "{name} has a Node, but its host is not set up, as after kubeadm reset or a new installation"
         );
         return Some(
-            Finding::new(FindingId::NodeNotSetUp, message).with_request(WorkflowRequest::Apply),
+            Finding::new(FindingId::NodeNotSetUp, message)
+                .with_fix(set_up_again(inventory, spec, node)),
         );
     }
     let view = inventory.etcd.known().filter(|view| view.has_quorum)?;
@@ -178,14 +184,41 @@ fn not_set_up(inventory: &Inventory, spec: &ClusterSpec, node: TriedNode<'_>) ->
     (node.member.roles.contains(&Role::Etcd) && has_apiserver && !is_listed).then(|| {
         let message = format!("{name} is a master, but etcd does not list its member");
         let add = Request::Add(AddRequest::new(vec![name.clone()]));
-        // The removal stops what is left of the member, and sets its data aside.
-        let removal = RemoveRequest {
-            keep_apiservers: true,
-            ..RemoveRequest::new(name)
-        };
-        let fix = Fix::request(Request::Remove(removal)).followed_by(add);
-        Finding::new(FindingId::MemberRemoved, message).with_fix(fix)
+        Finding::new(FindingId::MemberRemoved, message).with_fix(clean_up(node).followed_by(add))
     })
+}
+
+/// The removal stops what is left of a member that has left, and sets its data aside.
+fn clean_up(node: TriedNode<'_>) -> Fix {
+    Fix::request(Request::Remove(RemoveRequest {
+        keep_apiservers: true,
+        ..RemoveRequest::new(node.name())
+    }))
+}
+
+/// `kubeadm reset` removes the member while the kubelet still runs, so etcd may have filled its directory again.
+fn set_up_again(inventory: &Inventory, spec: &ClusterSpec, node: TriedNode<'_>) -> Fix {
+    let view = inventory.etcd.known().filter(|view| view.has_quorum);
+    let has_left = view.is_some_and(|view| {
+        !view
+            .members
+            .iter()
+            .any(|it| is_listed_as(spec, node.member, it))
+    });
+    let data = node
+        .host
+        .data
+        .known()
+        .filter(|data| has_left && (data.has_log || data.has_remains));
+    let Some(data) = data else {
+        return Fix::request(WorkflowRequest::Apply);
+    };
+    let fix = clean_up(node).followed_by(WorkflowRequest::Apply);
+    if data.has_log {
+        unless_written(node.host, fix)
+    } else {
+        fix
+    }
 }
 
 /// An entry that has never started has no data, so its removal loses nothing.
@@ -219,7 +252,15 @@ fn never_started(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
 
 fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
     let mut by_server: BTreeMap<&Endpoint, Vec<_>> = BTreeMap::new();
-    for node in TriedNode::all(inventory) {
+    let rows = inventory.apiserver_rows();
+    // With a front end, the endpoint's name leads a master to its own apiserver.
+    let uses_unready_apiserver = |node: &TriedNode<'_>| {
+        spec.frontend.vip.is_some()
+            && rows.iter().any(|row| {
+                row.node == node.name().as_str() && !row.pod.is_absent() && row.ready.is_err()
+            })
+    };
+    for node in TriedNode::all(inventory).filter(|node| !uses_unready_apiserver(node)) {
         for request in &node.health.requests {
             by_server
                 .entry(&request.server)
@@ -227,7 +268,6 @@ fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
                 .push((node, request.result.as_ref().err()));
         }
     }
-    let rows = inventory.apiserver_rows();
     let mut findings = Vec::new();
     for (server, results) in by_server {
         // An apiserver that is not ready has a finding of its own.
@@ -247,22 +287,23 @@ fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
             continue;
         };
         let names = some_of(failed.iter().map(|(node, _)| node.name().as_str()));
+        let working = working_nodes(&results).filter(|_| owner.is_none());
         let host = &server.host;
-        let is_rejected = matches!(why, RequestFailure::Failed(why) if why.contains("answers 401"));
+        let is_rejected = matches!(why, RequestFailure::Rejected(_));
         let (why, action) = match why {
             RequestFailure::Unresolved => (
                 format!("{host} does not resolve there"),
                 format!("on {names}, give {host} its address again, in DNS or in /etc/hosts"),
             ),
             // The way is open, so neither a balancer nor a firewall is to blame.
-            RequestFailure::Failed(why) if is_rejected => (
+            RequestFailure::Rejected(why) => (
                 why.clone(),
                 format!(
                     "the apiserver rejects their certificates. It takes a minute to read a CA file that was put back; if this lasts, see {}",
                     Query::CheckCertificates
                 ),
             ),
-            RequestFailure::Failed(why) if owner.is_some() => (
+            RequestFailure::Failed(why) if owner.is_some() || working.is_some() => (
                 why.clone(),
                 format!("let {names} reach {server}: check firewalls and routes"),
             ),
@@ -273,8 +314,11 @@ fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
                 ),
             ),
         };
-        let message =
-            format!("{names} can't use the API at {server}, although an apiserver is ready: {why}");
+        let proof = working.map_or_else(
+            || "an apiserver is ready".to_owned(),
+            |others| format!("{others} can"),
+        );
+        let message = format!("{names} can't use the API at {server}, although {proof}: {why}");
         let mut finding = Finding::new(FindingId::EndpointFails, message);
         let is_front_end =
             spec.frontend.vip.is_some() && spec.control_plane_endpoint().as_ref() == Some(server);
@@ -291,4 +335,22 @@ fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
         findings.push(finding);
     }
     findings
+}
+
+/// Names the nodes whose requests have succeeded. Those that run a balancer come first, because a
+/// firewall there lets only themselves through.
+fn working_nodes(results: &[(TriedNode<'_>, Option<&RequestFailure>)]) -> Option<String> {
+    let mut nodes = Vec::from_iter(
+        results
+            .iter()
+            .filter(|(_, why)| why.is_none())
+            .map(|(node, _)| node),
+    );
+    nodes.sort_by_key(|node| {
+        node.health
+            .services
+            .iter()
+            .all(|it| it.role != ServiceRole::Balancer)
+    });
+    (!nodes.is_empty()).then(|| some_of(nodes.iter().map(|node| node.name().as_str())))
 }

@@ -4,10 +4,14 @@
 //! So each kind of request has to be allowed here by name, and advice with a condition is for a person.
 
 use etcdha_inventory::Inventory;
+use etcdha_inventory::nodes::is_node;
 
 use super::Examination;
+use crate::damage::TriedNode;
 use crate::findings::{Danger, Finding, FindingId, Fix, Group, Nature, grouped};
-use crate::request::{CertificateRequest, FrontEndRequest, SnapshotRequest, WorkflowRequest};
+use crate::request::{
+    CertificateRequest, FrontEndRequest, SetupRequest, SnapshotRequest, WorkflowRequest,
+};
 use crate::{Command, Request};
 
 /// The commands for one cause.
@@ -46,7 +50,10 @@ impl Examination {
             (!commands.is_empty() && commands.iter().all(is_allowed))
                 .then_some(Repair { cause, commands })
         });
-        repairs.collect()
+        // A run that has stopped programs on purpose blocks every other repair.
+        repairs
+            .filter(|it| !inventory.is_held_by_run() || it.cause.id == FindingId::RunUnfinished)
+            .collect()
     }
 
     /// Returns the advised commands that only the operator may decide on, each with what it costs.
@@ -78,6 +85,9 @@ impl Examination {
     }
 
     fn allows(&self, request: &Request, inventory: &Inventory, has_backup: bool) -> bool {
+        if would_bring_back_removed(request, inventory) {
+            return false;
+        }
         match request {
             // A removal is advised without a condition only for a member that has no data, or has left already.
             Request::Repair(_)
@@ -98,15 +108,21 @@ impl Examination {
                     *knows_address && self.has_most_members()
                 }
 
-                WorkflowRequest::Apply => Self::would_apply_only_add(inventory),
+                WorkflowRequest::Apply => {
+                    inventory.etcd.known().is_some_and(|view| view.has_quorum)
+                        && !self.would_join_new_hosts(inventory)
+                        && Self::would_apply_only_add(inventory)
+                }
+                // The run may be an `apply`, which reads the cluster file again.
+                WorkflowRequest::Resume => Self::would_apply_only_add(inventory),
                 _ => false,
             },
             Request::Snapshot(request) => {
                 *request == SnapshotRequest::InstallSchedule { is_declared: true }
             }
             Request::FrontEnd(request) => matches!(request, FrontEndRequest::Install { .. }),
+            Request::Setup(request) => matches!(request, SetupRequest::PrepareNodes { .. }),
             Request::Query(_)
-            | Request::Setup(_)
             | Request::ApplySettings { .. }
             | Request::Compact(_)
             | Request::Disarm
@@ -128,9 +144,33 @@ impl Examination {
                 <= 1
     }
 
+    /// Returns true if the cluster file names a host that nothing shows to have been a node. Adding that
+    /// is no repair, unless the cluster is in the middle of growing, and needs it for a third vote.
+    fn would_join_new_hosts(&self, inventory: &Inventory) -> bool {
+        let is_broken = |node: &TriedNode<'_>| {
+            self.findings.iter().any(|it| {
+                it.id == FindingId::NodeNotSetUp && it.node.as_deref() == Some(node.name().as_str())
+            })
+        };
+        let is_growing = inventory
+            .etcd
+            .known()
+            .is_some_and(|view| view.voters().count() == 1)
+            && TriedNode::all(inventory).any(|node| is_broken(&node) && !node.member.is_worker());
+        let mut nodes =
+            TriedNode::all(inventory).filter(|node| is_node(node.member) && !is_broken(node));
+        nodes.any(|node| {
+            if node.member.is_worker() {
+                !node.health.has_joined
+            } else {
+                !node.has_control_plane() && !is_growing
+            }
+        })
+    }
+
     /// `apply` also removes nodes, and changes releases and settings, if the cluster file says so.
     fn would_apply_only_add(inventory: &Inventory) -> bool {
-        let Some((spec, view)) = inventory.declared.as_ref().zip(inventory.etcd.known()) else {
+        let Some(spec) = &inventory.declared else {
             return false;
         };
         let differs = |id: FindingId| {
@@ -144,13 +184,32 @@ impl Examination {
         };
         // An ignored finding is as true as any other.
         let all = Self::of(inventory, spec, &[]).findings;
-        view.has_quorum && spec.absent.is_empty() && !all.iter().any(|finding| differs(finding.id))
+        spec.absent.is_empty() && !all.iter().any(|finding| differs(finding.id))
     }
+}
+
+/// The cluster file may still name a member that the operator has removed.
+fn would_bring_back_removed(request: &Request, inventory: &Inventory) -> bool {
+    let (Some(runs), Some(spec)) = (inventory.runs.known(), &inventory.declared) else {
+        return false;
+    };
+    let mut removed = runs
+        .removals
+        .on_purpose
+        .iter()
+        .filter(|name| spec.member(name).is_some());
+    removed.any(|name| match request {
+        Request::Add(add) => add.names.is_empty() || add.names.contains(name),
+        Request::Replace { new, .. } => new == name,
+        Request::Workflow(WorkflowRequest::Apply) => true,
+        _ => false,
+    })
 }
 
 /// A short pause is accepted only where the cluster has stopped working anyway.
 fn is_unconditional(fix: &Fix, danger: Danger) -> bool {
-    let pauses = |it: &Command| it.allow_quorum_risk && !matches!(it.request, Request::Remove(_));
+    let pauses =
+        |it: &Command| it.allow_quorum_risk && !matches!(it.request, Request::Replace { .. });
     let pauses = usize::from(fix.command.as_ref().is_some_and(pauses));
     let has_obstacle = fix.obstacles.len() > pauses || (pauses > 0 && danger != Danger::Critical);
     fix.condition.is_none() && fix.action.is_none() && !has_obstacle
@@ -166,6 +225,9 @@ fn cost_of(request: &Request) -> Option<&'static str> {
         }
         Request::Remove(_) | Request::Replace { .. } | Request::Clean(_) => {
             "it gives up that host's copy of the data, although the host may come back"
+        }
+        Request::Workflow(WorkflowRequest::Apply) => {
+            "it also carries out whatever else the cluster file asks for"
         }
         Request::ChangeRelease(_) => "it restarts every member with another release of etcd",
         _ => return None,

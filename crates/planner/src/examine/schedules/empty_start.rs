@@ -1,15 +1,58 @@
-//! Compares the running cluster with what its schedules have saved, to notice that its data is gone.
+//! Notices that the data of the running cluster is gone, above all from what its schedules have saved.
 //!
 //! An etcd that has started again on an empty disk is healthy by every other measure.
+
+use std::path::Path;
 
 use etcdha_formats::snapshot::history::{DataOrigin, Evidence, Relation, relation};
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_inventory::Inventory;
+use etcdha_inventory::backup_files::KUBELET_FLAGS;
 
+use crate::damage::TriedNode;
 use crate::findings::{Finding, FindingId, Fix};
 use crate::request::{Backup, WorkflowRequest};
 
 pub(super) fn finding(inventory: &Inventory) -> Option<Finding> {
+    by_schedules(inventory).or_else(|| by_kubeadm(inventory))
+}
+
+/// Without a schedule, the evidence is a master that kubeadm has set up, and data that knows nothing of it.
+fn by_kubeadm(inventory: &Inventory) -> Option<Finding> {
+    if *inventory.etcd_details.has_kubeadm_objects.known()? || inventory.has_unfinished_run() {
+        return None;
+    }
+    let mut masters = TriedNode::all(inventory).filter(TriedNode::has_control_plane);
+    masters.find(|node| {
+        node.health
+            .files
+            .iter()
+            .any(|file| file.path == Path::new(KUBELET_FLAGS))
+    })?;
+    let message = format!(
+        "the cluster has lost its data and has started empty{}: it has nothing of what kubeadm \
+         init has put there",
+        place_of_data(inventory)
+    );
+    let restore = WorkflowRequest::restore(Backup::of(inventory.declared.as_ref()?), &[]);
+    let fix = Fix::request(restore)
+        .or_else("if kubeadm init has never finished, run kubeadm reset, and begin again");
+    Some(Finding::new(FindingId::StartedEmpty, message).with_fix(fix))
+}
+
+/// Says where the data was, if only one member had it.
+fn place_of_data(inventory: &Inventory) -> String {
+    let hosts = inventory
+        .hosts
+        .iter()
+        .filter_map(|host| Some((&host.name, host.data.known().filter(|it| it.has_log)?)));
+    match Vec::from_iter(hosts)[..] {
+        [(name, data)] => format!(" in {} on {name}", data.path.display()),
+        _ => String::new(),
+    }
+}
+
+fn by_schedules(inventory: &Inventory) -> Option<Finding> {
     let present = running_cluster(inventory)?;
     let lost = inventory
         .runs_of_schedules()
@@ -17,8 +60,9 @@ pub(super) fn finding(inventory: &Inventory) -> Option<Finding> {
     let (run, lost) = lost.max_by_key(|(_, lost)| lost.revision)?;
     let (revision, time) = (lost.revision?, lost.time?);
     let message = format!(
-        "the cluster has lost its data and has started empty; the last snapshot with that data has \
-         revision {revision}, of {time:.0}"
+        "the cluster has lost its data and has started empty{}; the last snapshot with that data has \
+         revision {revision}, of {time:.0}",
+        place_of_data(inventory)
     );
     let backup = Backup {
         location: Some(location(inventory, run)),

@@ -69,8 +69,8 @@ impl Collector<'_> {
                 spec,
                 &view.members,
                 rows,
-                sources.kubeconfig,
-                sources.timeout,
+                sources,
+                self.wants(Part::Health),
                 self.now,
             ));
             facts.map_or(Fact::Absent, Fact::Known)
@@ -84,10 +84,15 @@ async fn observe(
     spec: &Cluster,
     members: &[MemberView],
     apiservers: &[ApiserverRow],
-    kubeconfig: Option<&Path>,
-    timeout: Duration,
+    sources: &super::Sources<'_>,
+    tries_all_nodes: bool,
     now: Timestamp,
 ) -> Option<ControlPlaneFacts> {
+    let super::Sources {
+        kubeconfig,
+        timeout,
+        ..
+    } = *sources;
     let mut facts = ControlPlaneFacts::default();
     let objects = read_objects(spec, apiservers, kubeconfig, timeout).await;
     let objects = objects.unwrap_or_else(|why| {
@@ -106,11 +111,7 @@ async fn observe(
     }
     add_objects(spec, &objects, &mut facts);
     if objects.access.is_some() {
-        facts.workers_without_node = workers_without_node(spec, &objects.nodes);
-        let has_node =
-            |member: &&MemberSpec| objects.nodes.iter().any(|node| is_node_of(member, node));
-        let registered = spec.members.iter().filter(has_node);
-        facts.registered = Some(registered.map(|member| member.name.clone()).collect());
+        add_registrations(spec, &masters, &objects.nodes, &mut facts);
     }
     facts.masters = masters
         .iter()
@@ -126,6 +127,17 @@ async fn observe(
         }
         add_nodes(&nodes, timeout, &mut facts).await;
         facts.only_holder = only_holder(spec, &nodes, &facts);
+    } else if let Some(access) = objects.access.as_ref().filter(|_| tries_all_nodes) {
+        let nodes = log_in(spec, &mut facts);
+        facts.behaviour = Some(
+            Box::pin(probe::of_single_master(
+                spec,
+                access,
+                &objects.nodes,
+                &nodes,
+            ))
+            .await,
+        );
     }
     let declared = spec.control_plane_endpoint();
     let endpoints = facts.endpoints().chain(&declared);
@@ -151,6 +163,29 @@ async fn observe(
     }
     facts.returned_masters = returned;
     Some(facts)
+}
+
+/// Compares the cluster file with the Nodes.
+fn add_registrations(
+    spec: &Cluster,
+    masters: &[(&MemberSpec, &ApiserverRow)],
+    nodes: &[ListedNode],
+    facts: &mut ControlPlaneFacts,
+) {
+    facts.workers_without_node = workers_without_node(spec, nodes);
+    let has_node = |member: &&MemberSpec| nodes.iter().any(|node| is_node_of(member, node));
+    let registered = spec.members.iter().filter(has_node);
+    let is_unlabelled = |member: &&MemberSpec| {
+        nodes
+            .iter()
+            .any(|node| !node.is_control_plane && is_node_of(member, node))
+    };
+    let unlabelled = masters
+        .iter()
+        .map(|(member, _)| *member)
+        .filter(is_unlabelled);
+    facts.unlabelled_masters = unlabelled.map(|member| member.name.clone()).collect();
+    facts.registered = Some(registered.map(|member| member.name.clone()).collect());
 }
 
 /// A master that can't be asked may be the one that would take the address over.

@@ -36,20 +36,7 @@ pub(super) async fn behaviour(
     listed: &[ListedNode],
     nodes: &[Node],
 ) -> Behaviour {
-    let member_of = |node: &ListedNode| {
-        let by_name = spec
-            .members
-            .iter()
-            .find(|member| member.name.as_str() == node.name);
-        by_name.or_else(|| spec.members.iter().find(|member| is_node_of(member, node)))
-    };
-    let mut found = Behaviour {
-        members: listed
-            .iter()
-            .filter_map(|node| Some((node.name.clone(), member_of(node)?.name.clone())))
-            .collect(),
-        ..Behaviour::default()
-    };
+    let mut found = with_members(spec, listed);
     let kubelets = kubelets_to_try(&found, masters, listed, nodes);
     let ready = masters.iter().filter(|master| master.is_ready);
     let (apiservers, service, dns, pod_nodes, proxies, pinned) = tokio::join!(
@@ -68,6 +55,38 @@ pub(super) async fn behaviour(
     (found.kube_proxies, found.missing_proxies) =
         keep(&mut found, "kube-proxy", proxies).unwrap_or_default();
     found
+}
+
+/// Probes only the kube-proxies, because nothing could take over from the master.
+pub(super) async fn of_single_master(
+    spec: &Cluster,
+    access: &ApiAccess,
+    listed: &[ListedNode],
+    nodes: &[Node],
+) -> Behaviour {
+    let mut found = with_members(spec, listed);
+    let proxies = kube_proxies(access, &found, nodes).await;
+    (found.kube_proxies, found.missing_proxies) =
+        keep(&mut found, "kube-proxy", proxies).unwrap_or_default();
+    found
+}
+
+/// Finds the entry of the cluster file for each Node.
+fn with_members(spec: &Cluster, listed: &[ListedNode]) -> Behaviour {
+    let member_of = |node: &ListedNode| {
+        let by_name = spec
+            .members
+            .iter()
+            .find(|member| member.name.as_str() == node.name);
+        by_name.or_else(|| spec.members.iter().find(|member| is_node_of(member, node)))
+    };
+    Behaviour {
+        members: listed
+            .iter()
+            .filter_map(|node| Some((node.name.clone(), member_of(node)?.name.clone())))
+            .collect(),
+        ..Behaviour::default()
+    }
 }
 
 /// Returns a result, or records why there is none.

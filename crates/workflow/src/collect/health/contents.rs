@@ -56,20 +56,41 @@ pub(super) fn of_variables(bytes: &[u8]) -> Option<Damage> {
     (!last_line.is_empty() && !quotes.is_multiple_of(2)).then_some(Damage::CutShort)
 }
 
-/// Checks the first bytes of a program. An ELF file of 64 bits ends with its table of sections (elf(5)).
+/// This many bytes of a program have its table of segments.
+pub(super) const PROGRAM_HEAD_BYTES: usize = 4096;
+
+/// Checks the first bytes of a program. An ELF file of 64 bits says there where its segments and its table
+/// of sections end (elf(5)). Most linkers put that table last, but Go's puts it first.
 pub(super) fn of_program(head: &[u8], size: u64) -> Option<Damage> {
     if let Some(damage) = of_text(head).filter(|_| !head.starts_with(b"\x7fELF")) {
         return Some(damage);
     }
-    let header = head
-        .get(..64)
-        .filter(|it| it.starts_with(b"\x7fELF\x02\x01"))?;
-    let number = |at: usize, length: usize| {
-        let bytes = header[at..at + length].iter().rev();
-        bytes.fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+    if !head.starts_with(b"\x7fELF\x02\x01") {
+        return None;
+    }
+    let number = |at: u64, length: usize| {
+        let bytes = head
+            .get(usize::try_from(at).ok()?..)?
+            .get(..length)?
+            .iter()
+            .rev();
+        Some(bytes.fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
     };
-    let (table, entry_size, entries) = (number(0x28, 8), number(0x3a, 2), number(0x3c, 2));
-    (table.saturating_add(entry_size * entries) > size).then_some(Damage::CutShort)
+    let sections = number(0x28, 8)?.saturating_add(number(0x3a, 2)? * number(0x3c, 2)?);
+    let (table, entry_size) = (number(0x20, 8)?, number(0x36, 2)?);
+    let segments = (0..number(0x38, 2)?).map_while(|index| {
+        let entry = table.checked_add(index * entry_size)?;
+        let (offset, length) = (number(entry.checked_add(8)?, 8)?, number(entry + 32, 8)?);
+        Some(if length == 0 {
+            0
+        } else {
+            offset.saturating_add(length)
+        })
+    });
+    segments
+        .chain([sections])
+        .any(|end| end > size)
+        .then_some(Damage::CutShort)
 }
 
 /// Returns the keys that a file of certificates or keys leads to. `authorities` are the host's CAs.
@@ -176,6 +197,16 @@ mod tests {
         (head[0x29], head[0x3a], head[0x3c]) = (1, 64, 2);
         assert_eq!(of_program(&head, 256 + 128), None);
         assert_eq!(of_program(&head, 256 + 127), Some(Damage::CutShort));
+        let mut of_go = [&head[..], &[0; 56]].concat();
+        (
+            of_go[0x20],
+            of_go[0x36],
+            of_go[0x38],
+            of_go[64 + 9],
+            of_go[64 + 33],
+        ) = (64, 56, 1, 2, 2);
+        assert_eq!(of_program(&of_go, 1024), None);
+        assert_eq!(of_program(&of_go, 1023), Some(Damage::CutShort));
         assert_eq!(of_program(&[0; 64], 999), Some(Damage::Zeros));
         assert_eq!(of_program(b"#!/bin/sh\n", 10), None);
     }

@@ -1,6 +1,7 @@
 //! Tries each node: reads the files that its programs need, asks systemd and the programs themselves,
 //! and sends a request to the API by the way that the node uses.
 
+mod balancers;
 mod contents;
 mod files;
 mod requests;
@@ -10,6 +11,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_inventory::backup_files::KUBELET_CONFIG;
+use etcdha_inventory::certificate_files::APISERVER;
 use etcdha_inventory::programs::{LintViolation, NodeHealth};
 use etcdha_inventory::{Access, EtcdSetup, Fact, Part};
 use etcdha_model::{MemberSpec, Role};
@@ -28,10 +30,16 @@ struct Subject<'a> {
     setup: Option<EtcdSetup>,
     has_systemd: bool,
     has_joined: bool,
+    /// False if the operator has named a kubeconfig, and so may have deleted `admin.conf` on purpose.
+    needs_admin_conf: bool,
 }
 
 impl<'a> Subject<'a> {
-    fn of(spec: &'a Cluster, member: &'a MemberSpec) -> Result<Self, FileError> {
+    fn of(
+        spec: &'a Cluster,
+        member: &'a MemberSpec,
+        needs_admin_conf: bool,
+    ) -> Result<Self, FileError> {
         let node = spec.node(member);
         let has_systemd = systemd::is_controllable(&node.host)?;
         let mut has_joined = false;
@@ -53,6 +61,7 @@ impl<'a> Subject<'a> {
             setup,
             has_systemd,
             has_joined,
+            needs_admin_conf,
         })
     }
 
@@ -91,7 +100,7 @@ impl Collector<'_> {
     }
 
     fn health_of(&self, spec: &Cluster, member: &MemberSpec) -> Result<NodeHealth, FileError> {
-        let subject = Subject::of(spec, member)?;
+        let subject = Subject::of(spec, member, self.sources.kubeconfig.is_none())?;
         let services = services::observe(&subject)?;
         let mut health = NodeHealth {
             has_joined: subject.has_joined,
@@ -103,6 +112,8 @@ impl Collector<'_> {
         };
         if subject.has_joined {
             health.free_bytes = Some(subject.node.free_bytes(KUBELET_CONFIG.as_ref())?);
+            let apiservers = subject.node.processes(APISERVER)?.into_iter();
+            health.apiservers = apiservers.map(|it| (it.pid, it.started)).collect();
             let asked = requests::send_all(&subject, &health.frozen, self.sources.timeout);
             (health.requests, health.components) = self.wait(asked)?;
         }
@@ -119,7 +130,11 @@ impl Collector<'_> {
             });
             let are_all_reached = hosts.iter().all(Option::is_some);
             let reached = Vec::from_iter(hosts.into_iter().flatten());
-            Fact::read(lint_hosts(spec, &reached, are_all_reached, self.now).map(Some))
+            let of_members = lint_hosts(spec, &reached, are_all_reached, self.now);
+            Fact::read(
+                of_members
+                    .and_then(|found| Ok(Some([found, balancers::lint_balancers(spec)?].concat()))),
+            )
         })
     }
 }

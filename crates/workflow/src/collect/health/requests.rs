@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use etcdha_clients::apiserver::{ApiAccess, component_health, ensure_ready};
+use etcdha_clients::apiserver::{ApiAccess, NotReady, component_health, readiness};
 use etcdha_host::Hosts;
 use etcdha_host::files::FileError;
 use etcdha_host::probe::{self, ProbeRequest};
@@ -115,12 +115,12 @@ fn ways_to_api(
     Ok(ways)
 }
 
-async fn ask(access: &ApiAccess) -> Result<(), String> {
+async fn ask(access: &ApiAccess) -> Result<(), NotReady> {
     let begin = Instant::now();
-    match ensure_ready(access).await {
+    match readiness(access).await {
         Err(_) if begin.elapsed() < QUICK_FAILURE => {
             tokio::time::sleep(QUICK_FAILURE / 2).await;
-            ensure_ready(access).await
+            readiness(access).await
         }
         answer => answer,
     }
@@ -129,8 +129,11 @@ async fn ask(access: &ApiAccess) -> Result<(), String> {
 fn classify(
     subject: &Subject<'_>,
     server: &Endpoint,
-    why: String,
+    NotReady { status, why }: NotReady,
 ) -> Result<RequestFailure, FileError> {
+    if status == Some(401) {
+        return Ok(RequestFailure::Rejected(why));
+    }
     if let Host::Dns(name) = &server.host {
         let request = ProbeRequest {
             names: vec![name.clone()],

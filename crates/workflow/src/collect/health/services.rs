@@ -1,7 +1,7 @@
 //! Asks systemd about the services that a node should run, and finds its frozen processes.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, find_service, pod_log};
@@ -12,22 +12,18 @@ use etcdha_inventory::backup_files::KUBELET_CONFIG;
 use etcdha_inventory::programs::{FrozenProcess, KUBELET, Service, ServiceRole, ServiceState};
 use etcdha_manifest::frontend_job;
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::file_text;
 
 use super::Subject;
+use super::balancers::{BALANCERS, names_api};
 use super::files::CONTAINERD_CONFIG;
 
 /// How far back a journal is searched for the reason of an exit.
 const JOURNAL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-const RUNTIMES: [&str; 2] = ["crio", "containerd"];
+/// A program that rejects its configuration exits within this time.
+const PROBATION: Duration = Duration::from_secs(3);
 
-/// The proxies that people put in front of apiservers, each with its configuration.
-const BALANCERS: [(&str, &str); 3] = [
-    ("haproxy", "/etc/haproxy/haproxy.cfg"),
-    ("nginx", "/etc/nginx/nginx.conf"),
-    ("keepalived", "/etc/keepalived/keepalived.conf"),
-];
+const RUNTIMES: [&str; 2] = ["crio", "containerd"];
 
 fn name_of(unit: &str) -> &str {
     unit.strip_suffix(".service").unwrap_or(unit)
@@ -79,7 +75,7 @@ pub(super) fn observe(subject: &Subject<'_>) -> Result<Vec<Service>, FileError> 
         Ok(Service {
             name: name_of(&unit.name).to_owned(),
             role,
-            state: state_of(node, unit)?,
+            state: state_of(node, &after_probation(node, unit)?)?,
             starts_at_boot: unit.starts_at_boot,
         })
     };
@@ -88,19 +84,52 @@ pub(super) fn observe(subject: &Subject<'_>) -> Result<Vec<Service>, FileError> 
 
 /// A host may run such a program for other purposes too.
 fn serves_api(subject: &Subject<'_>, name: &str, configuration: &str) -> Result<bool, FileError> {
-    let text = file_text(
-        &subject
-            .node
-            .read(Path::new(configuration))?
-            .unwrap_or_default(),
-    );
-    let port = format!(":{}", subject.spec.apiserver.port);
-    let is_about_api = if name == "keepalived" {
-        text.contains("virtual_ipaddress")
-    } else {
-        text.contains(&port)
-    };
-    Ok(is_about_api && subject.spec.control_planes().next().is_some())
+    let Subject { spec, node, .. } = subject;
+    let bytes = node.read(Path::new(configuration))?.unwrap_or_default();
+    if names_api(spec, name, &bytes) {
+        return Ok(spec.control_planes().next().is_some());
+    }
+    // A damaged file no longer shows its purpose. haproxy does not start without the last line break.
+    if name != "haproxy"
+        || bytes.ends_with(b"\n")
+        || spec.apiserver.control_plane_endpoint.is_none()
+    {
+        return Ok(false);
+    }
+    let found = find_service(node, Path::new("haproxy.service"))?;
+    Ok(found.is_some_and(|it| {
+        it.service
+            .command()
+            .iter()
+            .any(|word| word == configuration)
+    }))
+}
+
+/// A service that exits at each start runs for a moment in between. So one that systemd has just
+/// started again is watched until it has exited, or has lasted.
+fn after_probation(node: &Node, unit: &LoadedUnit) -> Result<LoadedUnit, FileError> {
+    let program = name_of(&unit.name)
+        .split(['-', '@'])
+        .next()
+        .unwrap_or_default();
+    let mut unit = unit.clone();
+    let begin = Instant::now();
+    while unit.state.is_restarting
+        && !unit.is_between_starts
+        && !unit.state.is_idle()
+        && begin.elapsed() < PROBATION
+    {
+        let has_lasted =
+            |process: &processes::Process| process.age_seconds >= Some(PROBATION.as_secs());
+        if node.processes(program)?.iter().any(has_lasted) {
+            break;
+        }
+        std::thread::sleep(PROBATION / 10);
+        unit = systemd::loaded_units(&node.host, &[&unit.name])?
+            .pop()
+            .unwrap_or(unit);
+    }
+    Ok(unit)
 }
 
 fn state_of(node: &Node, unit: &LoadedUnit) -> Result<ServiceState, FileError> {
@@ -141,6 +170,9 @@ fn culprit(node: &Node, unit: &str, message: &str) -> Result<Option<PathBuf>, Fi
         .iter()
         .chain(&found.service.files)
         .rev();
+    if let Some((_, file)) = BALANCERS.iter().find(|(_, file)| message.contains(file)) {
+        return Ok(Some(file.into()));
+    }
     let has_flag = |text: &str| flags.iter().any(|flag| text.contains(flag));
     Ok(files
         .find(|file| has_flag(&file.text))

@@ -89,12 +89,11 @@ fn read(spec: &Cluster, member: &MemberSpec) -> Result<(Vec<LintFile>, Vec<Findi
 }
 
 fn violation(finding: Finding) -> LintViolation {
-    let (node, path) = finding.location.file.split_once(':').unwrap_or_default();
-    LintViolation {
-        rule: finding.rule.id.to_owned(),
-        node: node.to_owned(),
-        place: format!("{path}:{}", finding.location.line),
-        message: finding.message,
-        fix: finding.fix,
-    }
+    LintViolation::new(
+        finding.rule.id,
+        &finding.location.file,
+        finding.location.line,
+        finding.message,
+        finding.fix,
+    )
 }

@@ -44,7 +44,13 @@ fn restarts(master: &Master, inventory: &Inventory) -> Result<Vec<Step>, Refusal
     let disk = Disk::of(inventory, name)?;
     let kubelet = disk.restart_kubelet()?;
     let mut actions = Vec::new();
-    for program in &master.outdated {
+    let mut programs = master.outdated.clone();
+    // An apiserver without its etcd lets the kubelet's requests hang, so that no pod starts for minutes.
+    let apiserver = Component::Apiserver.name();
+    if master.lacks_etcd_manifest() && master.runs(apiserver) && !programs.contains(&apiserver) {
+        programs.push(apiserver);
+    }
+    for program in &programs {
         let component = Component::ALL.into_iter().find(|it| it.name() == *program);
         let path = match (component, &master.etcd) {
             (Some(component), _) => component.manifest().into(),

@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_inventory::host_files::certificates_dir;
-use etcdha_inventory::needed_files::{FileKind, NeededFile, Trust};
+use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
+use etcdha_inventory::programs::KUBECTL;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_planner::credentials::ADMIN_CONF;
 
 use super::Listing;
 use crate::collect::health::contents;
@@ -53,6 +55,11 @@ impl Listing<'_> {
             {
                 self.add_pod(pod, &pki)?;
             }
+        }
+        let is_kubeadms =
+            self.subject.has_joined && self.is_listed(Path::new("/etc/kubernetes/scheduler.conf"));
+        if is_kubeadms && (self.subject.needs_admin_conf || self.exists(ADMIN_CONF)?) {
+            self.add_kubeconfig(Path::new(ADMIN_CONF), KUBECTL)?;
         }
         Ok(())
     }
@@ -111,6 +118,14 @@ impl Listing<'_> {
                     Path::new(&pod.component().manifest()),
                     address,
                     named("tls-cert-file"),
+                )?;
+            }
+        }
+        for path in pod.unmounted_configuration_files() {
+            if self.exists(path)? {
+                self.add_text(
+                    NeededFile::new(path, program, FileKind::CommonSettings),
+                    |_| Some(Damage::NotMounted),
                 )?;
             }
         }

@@ -3,6 +3,7 @@
 mod control_plane;
 mod member;
 mod node;
+mod own_services;
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -19,6 +20,7 @@ use etcdha_pki::inspect::{self, CertificateFacts, covers, first_certificate};
 use etcdha_plan::FileExpectation;
 use zeroize::Zeroizing;
 
+use super::balancers::{BALANCERS, names_api};
 use super::{Subject, contents};
 
 const PACKAGED_UNITS: &str = "/usr/lib/systemd/system";
@@ -56,6 +58,19 @@ pub(super) fn observe(
     if subject.member.roles.contains(&Role::ControlPlane) {
         listing.add_control_plane()?;
     }
+    if subject.has_systemd {
+        listing.add_front_end()?;
+        listing.add_backup_jobs()?;
+    }
+    for (name, configuration) in BALANCERS {
+        if services.iter().any(|service| service.name == name) {
+            listing.add_packaged_service(name)?;
+            listing.add_text(
+                NeededFile::new(configuration, name, FileKind::OwnSettings),
+                |bytes| (!names_api(subject.spec, name, bytes)).then_some(Damage::CutShort),
+            )?;
+        }
+    }
     Ok(listing.files)
 }
 
@@ -86,7 +101,7 @@ impl Listing<'_> {
                 if let FileExpectation::Sha256 { hash } = FileExpectation::of(&bytes) {
                     file.sha256 = Some(hash);
                 }
-                file.damage = contents::of_text(&bytes);
+                file.damage = contents::of_text(&bytes).filter(|_| file.kind != FileKind::Archive);
                 if file.damage.is_none() {
                     examine(&bytes, &mut file);
                 }
@@ -202,7 +217,7 @@ impl Listing<'_> {
     }
 
     fn add_program(&mut self, path: &Path, program: &str) -> Result<(), FileError> {
-        if !path.is_absolute() {
+        if !path.is_absolute() || self.is_listed(path) {
             return Ok(());
         }
         let on_host = self.subject.node.path(path);
@@ -211,7 +226,10 @@ impl Listing<'_> {
             Some(found) if found.mode & 0o111 == 0 => {
                 Some(Damage::Invalid("it is not executable".to_owned()))
             }
-            Some(found) => contents::of_program(&files::read_part(&on_host, 0, 64)?, found.size),
+            Some(found) => contents::of_program(
+                &files::read_part(&on_host, 0, contents::PROGRAM_HEAD_BYTES)?,
+                found.size,
+            ),
         };
         self.files.push(NeededFile {
             damage,
@@ -261,7 +279,9 @@ impl Listing<'_> {
         match &found {
             Some(found) => self.add_service(found, program, &FileKind::CommonSettings)?,
             // A unit that is masked has a file, and its service is reported as stopped.
-            None if self.exists(Path::new("/usr/bin").join(program))? => {
+            None if self.exists(Path::new("/usr/bin").join(program))?
+                || self.exists(Path::new("/usr/sbin").join(program))? =>
+            {
                 let path = Path::new(PACKAGED_UNITS).join(unit);
                 self.add_text(
                     NeededFile::new(path, program, FileKind::CommonSettings),

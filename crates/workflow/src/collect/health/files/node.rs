@@ -77,6 +77,15 @@ impl Listing<'_> {
             self.blame_drop_in(service);
         }
         let running = self.subject.node.processes(KUBELET)?;
+        // The unit does without this file, but the kubelet would start again without its flags.
+        let loses_flags = running.iter().any(|it| it.argv.len() > command.len());
+        let mut named = service.iter().flat_map(|it| &it.service.file_patterns);
+        if loses_flags && named.any(|it| it.ends_with(KUBELET_FLAGS)) {
+            self.add_text(
+                NeededFile::new(KUBELET_FLAGS, KUBELET, FileKind::CommonSettings),
+                contents::of_variables,
+            )?;
+        }
         let all_flags = command.iter().chain(running.iter().flat_map(|it| &it.argv));
         if flag_values(all_flags.map(String::as_str))
             .keys()
