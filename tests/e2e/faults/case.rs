@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use crate::takeover::fixture::shell;
 
-pub(super) type Act = Box<dyn Fn(&Cluster)>;
+pub(super) type Act = Box<dyn Fn(&Cluster) + Sync>;
 
 pub(super) struct Case {
     pub(super) host: String,
@@ -33,7 +33,7 @@ impl Case {
         host: &str,
         what: impl Into<String>,
         names: &[&str],
-        break_it: impl Fn(&Cluster) + 'static,
+        break_it: impl Fn(&Cluster) + Sync + 'static,
     ) -> Self {
         Self {
             host: host.to_owned(),

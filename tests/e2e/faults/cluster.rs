@@ -1,7 +1,8 @@
 //! The three clusters that are broken.
 
-use std::cell::Cell;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, process};
 
 use etcdha_testbed::{Host, Output, capture, wait};
@@ -58,7 +59,7 @@ pub(super) struct Cluster {
     /// Holds the files of another cluster of the same kind.
     other: TempDir,
     /// True after a case that nobody has repaired.
-    is_given_up: Cell<bool>,
+    is_given_up: AtomicBool,
 }
 
 impl Cluster {
@@ -70,8 +71,11 @@ impl Cluster {
         Self::of(hosts, shape, other)
     }
 
-    /// Replaces a cluster that nobody has repaired.
-    pub(super) fn start_again(self) -> Self {
+    /// Returns a cluster on which another case can start: this one, or else a new one.
+    pub(super) fn whole(self) -> Self {
+        if self.is_whole() {
+            return self;
+        }
         drop(self.hosts);
         Self::of(self.shape.set_up(), self.shape, self.other)
     }
@@ -82,7 +86,7 @@ impl Cluster {
             hosts,
             shape,
             other,
-            is_given_up: Cell::new(false),
+            is_given_up: AtomicBool::new(false),
         };
         cluster.wait_until_doctor_is_content().unwrap();
         cluster
@@ -115,12 +119,12 @@ impl Cluster {
     }
 
     pub(super) fn set_repaired(&self, is_repaired: bool) {
-        self.is_given_up.set(!is_repaired);
+        self.is_given_up.store(!is_repaired, Ordering::Relaxed);
     }
 
-    /// Returns true if another case can start here. A host would not keep a new address at its boot.
-    pub(super) fn is_whole(&self) -> bool {
-        !self.is_given_up.get()
+    /// A host would not keep a new address at its boot.
+    fn is_whole(&self) -> bool {
+        !self.is_given_up.load(Ordering::Relaxed)
             && self.shape.nodes().iter().all(|name| {
                 let own = format!(" {}/", self.host(name).address());
                 self.host(name).is_up() && self.ask(name, "ip -o address").contains(&own)
@@ -197,7 +201,8 @@ fn one_master() -> Masters {
     let hosts = etcdha_testbed::BedConfig::new(crate::support::PROGRAM);
     let mut masters = Masters::booted(hosts.systemd_hosts(Shape::OneMaster.nodes()));
     let m1 = masters.host("m1");
-    let (own, shared) = (m1.address(), m1.add_address().unwrap());
+    let own = m1.address();
+    let shared = Ipv4Addr::from_bits(own.to_bits() + 200);
     let unit = format!(
         "[Service]\nType=oneshot\nExecStart=ip address replace {shared}/24 dev eth0\n\
          [Install]\nWantedBy=multi-user.target\n"
@@ -206,7 +211,7 @@ fn one_master() -> Masters {
         .unwrap();
     shell(
         m1,
-        "systemctl enable shared-address; apt-get update; apt-get install --yes haproxy",
+        "systemctl enable --now shared-address; apt-get update; apt-get install --yes haproxy",
     );
     let balancer = format!(
         "defaults\n mode tcp\n timeout connect 2s\n timeout client 1h\n timeout server 1h\n\

@@ -173,8 +173,10 @@ fn damaged(cluster: &Cluster, name: &str, path: &str, what: &str, script: &str) 
         &names,
         with_other_file(for_good),
     )
+    // The kubelet may have made its directory again, with mount points.
     .undone_by(format!(
-        "{start}; rm -rf --one-file-system $file; mv -T $kept $file"
+        "{start}; rm -rf --one-file-system $file || mv -T $file $(mktemp -u $kept.XXXX); \
+         mv -T $kept $file"
     ));
     case.break_gently = Some(with_other_file(gently));
     // The independent check knows nothing of backups.
@@ -184,8 +186,11 @@ fn damaged(cluster: &Cluster, name: &str, path: &str, what: &str, script: &str) 
     case.loses_data = is_data;
     // Only the package has a program, and a single member has no other copy of its data.
     let is_program = path.contains("bin/") && !path.ends_with("/etcdha") && what != "is unreadable";
-    case.needs_person =
-        is_program || path.contains("haproxy") || (is_data && cluster.shape == Shape::OneMaster);
+    let has_ca_key = name == "e1" && Path::new("/etc/etcd/tls").starts_with(path);
+    case.needs_person = is_program
+        || has_ca_key
+        || path.contains("haproxy")
+        || (is_data && cluster.shape == Shape::OneMaster);
     case
 }
 

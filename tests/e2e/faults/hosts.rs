@@ -17,6 +17,12 @@ pub(super) fn cases(cluster: &Cluster, name: &str) -> Vec<Case> {
             rename("renamed"),
         );
         cases.push(case.for_a_person().undone_by(rename(name)));
+        cases.push(Case::of_script(
+            name,
+            "the host forwards no packets",
+            &["ip_forward"],
+            "sysctl net.ipv4.ip_forward=0",
+        ));
     }
     if let Some(data) = cluster.data_dir(name) {
         cases.push(full_disk(cluster, name, &data));
@@ -25,6 +31,17 @@ pub(super) fn cases(cluster: &Cluster, name: &str) -> Vec<Case> {
         if cluster.shape != Shape::OneMaster {
             cases.push(earlier_copy(cluster, name, &data));
         }
+        let restart = cluster.without_member(&format!(
+            "rm -r {data}/member; pkill -KILL kube-apiserver || true"
+        ));
+        let mut case = Case::of_script(
+            name,
+            "etcd has restarted without its data",
+            &[&data, "etcd"],
+            restart,
+        );
+        case.needs_person = cluster.shape == Shape::OneMaster;
+        cases.push(case.with_loss_of_data());
     }
     cases
 }
@@ -78,7 +95,8 @@ fn wiped(cluster: &Cluster, name: &str) -> Case {
         &["data", "joined", "set up"],
         wipe,
     );
-    case.needs_person = cluster.shape == Shape::OneMaster && name == "m1";
+    // The first host of these has the only copy of the data, or of the CA's key.
+    case.needs_person = cluster.shape != Shape::ThreeMasters && name == cluster.shape.nodes()[0];
     case.loses_data = cluster.data_dir(name).is_some();
     case
 }
@@ -103,7 +121,8 @@ fn full_disk(cluster: &Cluster, name: &str, data: &str) -> Case {
     .undone_by(cluster.without_member(&free))
 }
 
-/// The operator has corrected the address in the cluster file, without which nothing reaches the host.
+/// The operator has corrected the address in the cluster file and in their balancer, without which
+/// nothing reaches the host.
 fn moved(cluster: &Cluster, name: &str) -> Case {
     let (host, old) = (name.to_owned(), cluster.host(name).address().to_string());
     let names = [old.as_str(), "address"];
@@ -111,6 +130,13 @@ fn moved(cluster: &Cluster, name: &str) -> Case {
         let old = old.clone();
         move |cluster: &Cluster| {
             let new = renumber(&cluster.hosts, &host);
+            if cluster.shape == Shape::OneMaster {
+                let correct = format!("sed -i s/{old}:/{new}:/ /etc/haproxy/haproxy.cfg");
+                shell(
+                    cluster.host(&host),
+                    &format!("{correct}; systemctl restart haproxy"),
+                );
+            }
             edit(
                 &cluster.hosts,
                 "etcdha.yaml",

@@ -10,14 +10,17 @@ mod case;
 mod cluster;
 mod files;
 mod hosts;
+mod interruptions;
 mod network;
 mod procedures;
 mod programs;
 mod trial;
 
+use std::path::Path;
+
 use self::case::Case;
 use self::cluster::{Cluster, Shape};
-use self::trial::Score;
+use self::trial::{Score, Verdict, catching};
 use crate::walk::random::Random;
 
 /// Returns every case for the named hosts.
@@ -46,15 +49,50 @@ fn diagnose_all_files(shape: Shape, names: &[&str]) {
     let mut score = Score::default();
     let mut cases = Vec::from_iter(names.iter().flat_map(|name| files::cases(&cluster, name)));
     cases.retain(|case| texts.iter().any(|text| case.name().contains(text)));
+    let mut unnamed = Vec::new();
     for (index, case) in cases.iter().enumerate() {
-        score.run(case, || {
-            trial::diagnose(&cluster, case, cases.get(index + 1))
-        });
-        if !cluster.is_whole() {
-            cluster = cluster.start_again();
+        match catching(|| trial::diagnose(&cluster, case, cases.get(index + 1))) {
+            Ok(Err(miss)) if case.may_be_harmless => {
+                Score::postpone(case, &miss);
+                unnamed.push(case);
+            }
+            result => score.record(case, result.flatten().map(|()| Verdict::Named)),
+        }
+        cluster = cluster.whole();
+    }
+    // A reboot takes long, so many cases share one. If it fails, each half of them gets its own.
+    let mut groups = independent_groups(unnamed);
+    while let Some(mut group) = groups.pop() {
+        let result = catching(|| trial::are_harmless(&cluster, &group));
+        cluster = cluster.whole();
+        match (result, &group[..]) {
+            (Ok(()), _) => {
+                for case in group {
+                    score.record(case, Ok(Verdict::Harmless));
+                }
+            }
+            (Err(error), [case]) => score.record(case, Err(error)),
+            (Err(_), _) => groups.extend([group.split_off(group.len() / 2), group]),
         }
     }
     score.assert_full();
+}
+
+/// Groups the cases so that no two in a group damage the same file.
+fn independent_groups(cases: Vec<&Case>) -> Vec<Vec<&Case>> {
+    let covers = |one: &Case, other: &Case| {
+        one.host == other.host && Path::new(&other.names[0]).starts_with(one.names.last().unwrap())
+    };
+    let mut groups: Vec<Vec<&Case>> = Vec::new();
+    for case in cases {
+        let has_room =
+            |group: &&mut Vec<&Case>| !group.iter().any(|it| covers(it, case) || covers(case, it));
+        match groups.iter_mut().find(has_room) {
+            Some(group) => group.push(case),
+            None => groups.push(vec![case]),
+        }
+    }
+    groups
 }
 
 /// Repairs one case after the other on the same cluster, so each starts from what the last has left.
@@ -75,10 +113,8 @@ fn repair(shape: Shape, chosen: &[&str]) {
             let Some(case) = current.iter().find(|case| case.name() == name) else {
                 continue;
             };
-            score.run(case, || trial::repair(&cluster, &[case]));
-            if !cluster.is_whole() {
-                cluster = cluster.start_again();
-            }
+            score.record(case, catching(|| trial::repair(&cluster, &[case])));
+            cluster = cluster.whole();
         }
     }
     cluster.hosts.assert_works_across_a_reboot();
@@ -121,13 +157,17 @@ fn faults_of_a_single_master_and_its_worker_are_repaired() {
         "m1: kube-apiserver is frozen",
         "m1: kubelet has an unknown flag",
         "m1: haproxy is stopped",
+        "m1: haproxy has an invalid configuration",
+        "m1: /etc/etcdha/snapshot is deleted",
         "m1: etcdha-snapshot.timer is stopped",
         "m1: the endpoint's address is taken away",
+        "m1: packets to port 8443 are dropped",
         "w1: the endpoint's name is taken away",
         "w1: /var/lib/kubelet/pki is deleted",
         "w1: /etc/kubernetes/pki/ca.crt is another cluster's",
         "w1: /var/lib/kubelet/config.yaml is cut short",
         "w1: the host has another name",
+        "m1: the host has another address",
     ];
     repair(Shape::OneMaster, &chosen);
 }
@@ -146,7 +186,7 @@ fn faults_of_three_masters_are_repaired() {
         "m3: packets to port 2380 are dropped",
         "w1: the host is powered off",
         "m3: the host is wiped",
-        "m3: kubeadm reset has stopped after remove-etcd-member",
+        "m3: kubeadm reset has stopped after",
         "m3: kubeadm join has stopped after kubelet-start",
     ];
     repair(Shape::ThreeMasters, &chosen);
@@ -186,8 +226,9 @@ fn random_faults_are_repaired() {
         cases.push(all.swap_remove(random.below(all.len())));
     }
     let mut score = Score::default();
-    score.run(&cases[0], || {
-        trial::repair(&cluster, &Vec::from_iter(&cases))
-    });
+    score.record(
+        &cases[0],
+        catching(|| trial::repair(&cluster, &Vec::from_iter(&cases))),
+    );
     score.assert_full();
 }

@@ -72,10 +72,8 @@ pub(super) fn cases(cluster: &Cluster, name: &str) -> Vec<Case> {
                 &[unit],
                 break_it,
             );
-            let mut case = case.undone_by(format!("cat /root/valid >{path}; {}", restart(unit)));
-            // etcdha has written that file, and can do so again.
-            case.needs_person = unit != "etcdha-frontend";
-            cases.push(case);
+            let case = case.undone_by(format!("cat /root/valid >{path}; {}", restart(unit)));
+            cases.push(case.for_a_person());
         }
     }
     cases

@@ -1,10 +1,11 @@
 //! The four steps that each case goes through, and the score.
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use etcdha_testbed::wait;
 
 use super::case::Case;
@@ -28,6 +29,13 @@ pub(super) enum Verdict {
 pub(super) struct Score {
     passed: usize,
     failures: Vec<String>,
+    /// When the previous case has ended.
+    last: Option<Instant>,
+}
+
+/// Runs a trial. Its panic does not cost the results of the others.
+pub(super) fn catching<T>(trial: impl FnOnce() -> Result<T>) -> Result<T> {
+    catch_unwind(AssertUnwindSafe(trial)).unwrap_or_else(|_| Err(anyhow!("it has panicked")))
 }
 
 #[expect(
@@ -35,17 +43,23 @@ pub(super) struct Score {
     reason = "the score is what these tests are run for"
 )]
 impl Score {
-    /// Runs one case. Its panic does not cost the results of the others.
-    pub(super) fn run(&mut self, case: &Case, trial: impl FnOnce() -> Result<Verdict>) {
-        let (name, start) = (case.name(), Instant::now());
-        match catch_unwind(AssertUnwindSafe(trial)) {
-            Ok(Ok(verdict)) => {
+    pub(super) fn record(&mut self, case: &Case, result: Result<Verdict>) {
+        let seconds = self
+            .last
+            .replace(Instant::now())
+            .map_or(0, |last| last.elapsed().as_secs());
+        match result {
+            Ok(verdict) => {
                 self.passed += 1;
-                println!("case: {name} {verdict:?} ({:.0?})", start.elapsed());
+                println!("case: {} {verdict:?} ({seconds} s)", case.name());
             }
-            Ok(Err(error)) => self.fail(&name, &format!("{error:#}")),
-            Err(_) => self.fail(&name, "it has panicked"),
+            Err(error) => self.fail(&case.name(), &format!("{error:#}")),
         }
+    }
+
+    /// Shows a case that `doctor` has not named, and that the independent check has yet to judge.
+    pub(super) fn postpone(case: &Case, miss: &anyhow::Error) {
+        println!("not named: {} {miss:#}", case.name());
     }
 
     pub(super) fn fail(&mut self, name: &str, why: &str) {
@@ -129,11 +143,6 @@ fn is_discovered(cluster: &Cluster, case: &Case) -> Result<()> {
 /// Runs the independent check across a reboot, for a case that `doctor` has not named.
 fn is_harmless(cluster: &Cluster, case: &Case) -> Result<()> {
     ensure!(case.may_be_harmless, "it is never harmless");
-    // A score for an earlier release would take hours with a reboot for each miss.
-    ensure!(
-        std::env::var_os("ETCDHA_FAULTS_NO_REBOOT").is_none(),
-        "no reboot was tried"
-    );
     cluster.hosts.works_across_a_reboot_within(NOTICE_TIME)
 }
 
@@ -153,36 +162,54 @@ fn keep_inventory(cluster: &Cluster, case: &Case) {
     .unwrap();
 }
 
-/// Damages a file, asks `doctor` and `discover`, and puts the file back.
-#[expect(clippy::print_stdout, reason = "it shows where the time goes")]
-pub(super) fn diagnose(cluster: &Cluster, case: &Case, next: Option<&Case>) -> Result<Verdict> {
+/// Damages a file, asks `doctor` and `discover`, and puts the file back. If `doctor` has not named it,
+/// the inner result says what it has said instead.
+pub(super) fn diagnose(cluster: &Cluster, case: &Case, next: Option<&Case>) -> Result<Result<()>> {
     cluster.set_repaired(false);
     case.break_gently.as_ref().unwrap()(cluster);
-    let named = is_named_first(cluster, &[case]);
-    let discovered = is_discovered(cluster, case);
-    let is_rebooted = named.is_err() && std::env::var_os("ETCDHA_FAULTS_NO_REBOOT").is_none();
-    let verdict = named.map(|()| Verdict::Named).or_else(|miss| {
-        keep_inventory(cluster, case);
-        let harmless = is_harmless(cluster, case).with_context(|| format!("{miss:#}"));
-        harmless.map(|()| Verdict::Harmless)
+    let (named, discovered) = thread::scope(|scope| {
+        let named = scope.spawn(|| is_named_first(cluster, &[case]));
+        let discovered = is_discovered(cluster, case);
+        (named.join().unwrap(), discovered)
     });
-    // A member that has gone on with its damaged data would lose writes with the former file.
-    if !(is_rebooted && case.loses_data) {
-        case.undo.as_ref().unwrap()(cluster);
+    if named.is_err() {
+        keep_inventory(cluster, case);
     }
+    case.undo.as_ref().unwrap()(cluster);
     // Another way to damage the same file needs no sound cluster in between.
     let is_last_of_file = next.is_none_or(|next| next.names != case.names);
-    if (case.disturbs && is_last_of_file) || is_rebooted {
-        let start = Instant::now();
-        restart_what_has_failed(cluster, &case.host);
-        cluster.wait_until_doctor_is_content().unwrap();
-        println!("sound again after {:.0?}", start.elapsed());
+    if case.disturbs && is_last_of_file {
+        settle(cluster, &[case]);
     }
     cluster.set_repaired(true);
-    match (verdict, discovered) {
-        (Err(first), Err(second)) => bail!("{first:#}; {second:#}"),
-        (verdict, discovered) => discovered.and(verdict),
+    discovered.map(|()| named)
+}
+
+/// Damages all these files at once, and checks that the cluster works, also after a reboot.
+pub(super) fn are_harmless(cluster: &Cluster, cases: &[&Case]) -> Result<()> {
+    cluster.set_repaired(false);
+    for case in cases {
+        case.break_gently.as_ref().unwrap()(cluster);
     }
+    let result = cluster.hosts.works_across_a_reboot_within(NOTICE_TIME);
+    // A member that has gone on with its damaged data would lose writes with the former file.
+    for case in cases.iter().filter(|case| !case.loses_data) {
+        case.undo.as_ref().unwrap()(cluster);
+    }
+    settle(cluster, cases);
+    cluster.set_repaired(true);
+    result
+}
+
+/// Waits until the cluster is sound again after the cases were undone.
+fn settle(cluster: &Cluster, cases: &[&Case]) {
+    if cluster.etcdha(&DOCTOR).status.success() {
+        return;
+    }
+    for host in BTreeSet::from_iter(cases.iter().map(|case| &case.host)) {
+        restart_what_has_failed(cluster, host);
+    }
+    cluster.wait_until_doctor_is_content().unwrap();
 }
 
 fn restart_what_has_failed(cluster: &Cluster, name: &str) {
@@ -196,7 +223,21 @@ fn restart_what_has_failed(cluster: &Cluster, name: &str) {
     );
 }
 
-fn receipts(cluster: &Cluster) -> String {
+/// A master that has joined again must keep ordinary pods away, as the others do.
+fn ensure_masters_are_tainted(cluster: &Cluster) -> Result<()> {
+    if cluster.shape == Shape::ThreeMasters {
+        let list =
+            "kubectl --kubeconfig /etc/kubernetes/admin.conf get nodes -o jsonpath={..taints..key}";
+        let taints = cluster.ask("m1", list);
+        ensure!(
+            taints.matches("/control-plane").count() == 3,
+            "the taints are {taints}"
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn receipts(cluster: &Cluster) -> String {
     cluster.etcdha(&["history", "-o", "json"]).stdout
 }
 
@@ -257,6 +298,7 @@ fn fix(cluster: &Cluster, cases: &[&Case], start: Instant) -> Result<Verdict> {
             output.status
         );
         cluster.hosts.works_within(NOTICE_TIME)?;
+        ensure_masters_are_tainted(cluster)?;
         return Ok(Verdict::Repaired);
     }
     ensure!(
