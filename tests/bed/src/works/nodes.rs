@@ -144,7 +144,7 @@ impl OldSecret {
             let get = format!(
                 "kubectl --kubeconfig=/dev/null --certificate-authority=/etc/kubernetes/pki/ca.crt \
                  --server=https://{}:6443 --token={} get secret recorded -o jsonpath={{.data.a}}",
-                master.address(),
+                cluster.address_of(master),
                 self.token
             );
             let what = format!("an old token to read an old Secret on {}", master.name());
