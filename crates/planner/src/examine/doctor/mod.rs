@@ -12,6 +12,7 @@ pub mod metrics;
 mod outage;
 mod programs;
 mod repairs;
+mod requests;
 mod settings;
 #[cfg(test)]
 mod tests;
