@@ -1,6 +1,7 @@
 //! The snapshot schedules of a host, and the runs of backup jobs.
 
 use etcdha_formats::snapshot::schedule::{FollowerStatus, LastRun};
+use etcdha_model::ClientUrl;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,9 @@ pub struct Schedule {
     pub last_run: Option<LastRun>,
     pub service_failed: bool,
     pub timer_stopped: bool,
+    /// The members that its job connects to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<ClientUrl>,
     /// The service of its continuous backup, if one is enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follower: Option<Follower>,

@@ -9,6 +9,7 @@ use etcdha_host::node::Node;
 use etcdha_host::{stat, systemd};
 use etcdha_inventory::{Fact, Follower, Inventory, MANIFEST_DIR, Schedule};
 use etcdha_manifest::snapshot_job::status_file_in;
+use etcdha_model::ClientUrl;
 
 use crate::Cluster;
 use crate::snapshot::files::{FileSources, trust_in_use};
@@ -91,9 +92,34 @@ fn installed(node: &Node, paths: &[PathBuf]) -> Result<Option<Schedule>, FileErr
         };
         return Ok(Some(Schedule {
             records: status_file.is_some(),
+            endpoints: endpoints_in(&String::from_utf8_lossy(&bytes)),
             last_run: record.and_then(|bytes| LastRun::parse(&bytes).ok()),
             ..Schedule::default()
         }));
     }
     Ok(None)
+}
+
+/// Finds the value of `--endpoints` in the unit or the manifest of a job.
+fn endpoints_in(text: &str) -> Vec<ClientUrl> {
+    let words = text.split(|it: char| it.is_whitespace() || "=,\"'\\".contains(it));
+    let words = words.filter(|word| !["", "-"].contains(word));
+    let values = words.skip_while(|word| *word != "--endpoints").skip(1);
+    values.map_while(|word| word.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_endpoints_are_found_in_a_unit_and_in_a_manifest() {
+        for text in [
+            "ExecStart=etcdha --endpoints https://10.0.0.1:2379,https://[::2]:2379 \\\n --timeout 5s",
+            "- --endpoints\n- \"https://10.0.0.1:2379,https://[::2]:2379\"\n- --timeout\n",
+        ] {
+            assert_eq!(endpoints_in(text).len(), 2, "{text}");
+        }
+        assert_eq!(endpoints_in("--s3-endpoint https://10.0.0.1:9000"), []);
+    }
 }

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_inventory::{Access, Inventory, Schedule};
+use etcdha_model::{ClientUrl, ClusterSpec, Host};
 use jiff::Timestamp;
 
 use crate::findings::{Finding, FindingId};
@@ -107,6 +108,8 @@ fn undeclared(inventory: &Inventory) -> Vec<Finding> {
             "snapshot schedule"
         } else if backup.continuous && schedules.iter().all(|it| it.follower.is_none()) {
             "continuous backup"
+        } else if schedules.iter().all(|it| has_lost_members(spec, it)) {
+            "backup job that knows a member's present address"
         } else {
             return None;
         };
@@ -114,6 +117,21 @@ fn undeclared(inventory: &Inventory) -> Vec<Finding> {
         Some(Finding::new(FindingId::ScheduleMissing, message).with_request(INSTALL_DECLARED))
     });
     lacking.collect()
+}
+
+/// Returns true if a job connects only to addresses that no member has, as after the only one has moved.
+fn has_lost_members(spec: &ClusterSpec, schedule: &Schedule) -> bool {
+    let is_gone = |url: &ClientUrl| match &url.0.host {
+        Host::Ip(ip) => {
+            !ip.is_loopback()
+                && spec
+                    .members
+                    .iter()
+                    .all(|it| it.addresses().all(|own| own != *ip))
+        }
+        Host::Dns(_) => false,
+    };
+    !schedule.endpoints.is_empty() && schedule.endpoints.iter().all(is_gone)
 }
 
 fn problems(host: &str, schedules: &[Schedule], now: Timestamp) -> Vec<Finding> {
@@ -207,6 +225,14 @@ mod tests {
             lines[1].starts_with("m2 has no continuous backup"),
             "{lines:?}"
         );
+        for (address, findings) in [("10.0.0.11", 1), ("10.0.0.99", 2)] {
+            inventory.hosts[1].schedules = Fact::Known(vec![Schedule {
+                follower: Some(etcdha_inventory::Follower::default()),
+                endpoints: vec![format!("https://{address}:2379").parse().unwrap()],
+                ..Schedule::default()
+            }]);
+            assert_eq!(undeclared(&inventory).len(), findings);
+        }
     }
 
     #[test]
