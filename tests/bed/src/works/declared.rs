@@ -1,6 +1,5 @@
 //! Reads from a cluster file which hosts have which role.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
@@ -32,18 +31,9 @@ pub(super) struct Declared<'a> {
     pub(super) masters: Vec<&'a Host>,
     /// The masters and the workers, each with the name of its Node.
     pub(super) nodes: Vec<(String, &'a Host)>,
-    /// The hosts that have got another address than the bed has given them.
-    moved: BTreeMap<&'a str, IpAddr>,
 }
 
 impl<'a> Declared<'a> {
-    pub(super) fn address_of(&self, host: &Host) -> IpAddr {
-        self.moved
-            .get(host.name())
-            .copied()
-            .unwrap_or(host.address().into())
-    }
-
     pub(super) fn parse(bed: &'a Bed, text: &str) -> Result<Self> {
         let file: File = serde_saphyr::from_str(text).context("parse the cluster file")?;
         let mut declared = Self::default();
@@ -58,9 +48,6 @@ impl<'a> Declared<'a> {
             let host = host
                 .or_else(moved)
                 .with_context(|| format!("no host has {}", entry.address))?;
-            if !has_address(&host) {
-                declared.moved.insert(host.name(), entry.address);
-            }
             let has = |role: &str| entry.roles.iter().any(|it| it == role);
             let topology = entry.topology.as_ref().or(file.topology.as_ref());
             let is_stacked = topology.is_none_or(|it| it == "stacked");
@@ -81,7 +68,7 @@ impl<'a> Declared<'a> {
     }
 }
 
-fn has_now(host: &Host, address: IpAddr) -> bool {
+pub(super) fn has_now(host: &Host, address: IpAddr) -> bool {
     let listed = host.run(&["ip", "-o", "address", "show", "to", &address.to_string()]);
     listed.is_ok_and(|output| !output.stdout.is_empty())
 }

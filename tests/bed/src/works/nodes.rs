@@ -18,7 +18,24 @@ static CHECKS: AtomicUsize = AtomicUsize::new(0);
 
 fn kubectl(master: &Host, line: &str) -> Result<String> {
     let arguments = Vec::from_iter(line.split(' ').chain([TIMEOUT]));
-    Ok(Kubectl::admin(master)?.run(&arguments)?.stdout)
+    Ok(admin(master)?.run(&arguments)?.stdout)
+}
+
+fn admin(master: &Host) -> Result<Kubectl<'_>> {
+    let kubectl = Kubectl::admin(master)?;
+    Ok(match new_address(master) {
+        Some(address) => kubectl.server(&format!("https://{address}:6443")),
+        None => kubectl,
+    })
+}
+
+/// Returns the address of a master that has lost the one which the bed has given it.
+fn new_address(master: &Host) -> Option<std::net::Ipv4Addr> {
+    let manifest = std::fs::read_to_string(master.manifest_path("kube-apiserver.yaml")).ok()?;
+    let (_, rest) = manifest.split_once("--advertise-address=")?;
+    let address = rest.lines().next()?.parse().ok()?;
+    let former = master.address();
+    (address != former && !super::declared::has_now(master, former.into())).then_some(address)
 }
 
 pub(super) fn check(cluster: &Declared<'_>, deadline: Duration) -> Result<()> {
@@ -123,7 +140,7 @@ pub(super) struct OldSecret {
 impl OldSecret {
     pub(super) fn create(cluster: &Declared<'_>, deadline: Duration) -> Result<Self> {
         let master = cluster.masters[0];
-        Kubectl::admin(master)?.wait_ready(deadline)?;
+        admin(master)?.wait_ready(deadline)?;
         for line in [
             "create secret generic recorded --from-literal=a=b",
             "create serviceaccount recorded",
@@ -144,7 +161,7 @@ impl OldSecret {
             let get = format!(
                 "kubectl --kubeconfig=/dev/null --certificate-authority=/etc/kubernetes/pki/ca.crt \
                  --server=https://{}:6443 --token={} get secret recorded -o jsonpath={{.data.a}}",
-                cluster.address_of(master),
+                new_address(master).unwrap_or(master.address()),
                 self.token
             );
             let what = format!("an old token to read an old Secret on {}", master.name());
