@@ -193,7 +193,7 @@ impl Login {
             self.program()?,
             self.client.passwords.askpass_environment()?,
         );
-        let connect = format!("ConnectTimeout={}", self.half_timeout());
+        let connect = format!("ConnectTimeout={}", self.connect_timeout());
         let no_prompt = if variables.is_empty() {
             "BatchMode=yes"
         } else {
@@ -299,6 +299,12 @@ impl Login {
         args.extend(options.iter().flat_map(|option| ["-o", option]));
         args.extend(["--", &self.destination]);
         args.into_iter().map(OsString::from).collect()
+    }
+
+    /// How many seconds a host that is off can cost. The default of 8 lets Linux try four times, as
+    /// anything up to 15 would.
+    fn connect_timeout(&self) -> u64 {
+        (self.client.options.timeout.as_secs() * 2 / 5).max(2)
     }
 
     /// Half the timeout, in seconds.
