@@ -13,7 +13,7 @@ use crate::kubeadm_config::by_hand;
 use crate::request::AddRequest;
 
 /// The rule of `lint` for a data directory that is not on the host.
-const OUTSIDE_MOUNTS_RULE: &str = "M016";
+pub(super) const OUTSIDE_MOUNTS_RULE: &str = "M016";
 
 /// Returns the problems and the notes for `status`. A single member can't cause a split, and one
 /// that is being removed serves no apiserver.

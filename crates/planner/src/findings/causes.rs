@@ -100,6 +100,7 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
         Id::EndpointNotRedundant => linked(Link::Always, &[Id::MemberDown, Id::ApiserverDown]),
         Id::KubernetesNotChecked => if_critical(&[Id::ApiserverDown]),
         Id::EvenVoters => linked(Link::Always, &[Id::LeftoverEntry, Id::VoteDiffers]),
+        Id::StartedEmpty => always(Id::DataInContainer),
         Id::MemberAlarm => always(Id::Alarm),
         Id::MemberCertificateExpired | Id::ApiserverCertificateExpired => {
             always(Id::CertificateRule(Rule::Expired))
@@ -364,6 +365,19 @@ mod tests {
         assert_eq!(
             outline(&findings),
             ["critical service-exits: endpoint-fails"]
+        );
+    }
+
+    #[test]
+    fn data_inside_the_container_explains_the_empty_cluster_and_its_apiserver() {
+        let findings = [
+            finding(Id::ApiserverLogsError).on("m1"),
+            finding(Id::StartedEmpty),
+            finding(Id::DataInContainer),
+        ];
+        assert_eq!(
+            outline(&findings),
+            ["critical data-in-container: apiserver-logs-error started-empty"]
         );
     }
 

@@ -80,6 +80,7 @@ impl FindingId {
             | Self::ProgramFrozen => (Layer::Kubelet, Damage),
             Self::ServiceExits | Self::KubeletStopped => (Layer::Kubelet, Failure),
             Self::StartedEmpty
+            | Self::DataInContainer
             | Self::SecondCluster
             | Self::Alarm
             | Self::MemberRemoved

@@ -10,6 +10,7 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::backup_files::KUBELET_FLAGS;
 
 use crate::damage::TriedNode;
+use crate::examine::next_start::OUTSIDE_MOUNTS_RULE;
 use crate::findings::{Finding, FindingId, Fix};
 use crate::request::{Backup, WorkflowRequest};
 
@@ -20,6 +21,17 @@ pub(super) fn finding(inventory: &Inventory) -> Option<Finding> {
 /// Without a schedule, the evidence is a master that kubeadm has set up, and data that knows nothing of it.
 fn by_kubeadm(inventory: &Inventory) -> Option<Finding> {
     if *inventory.etcd_details.has_kubeadm_objects.known()? || inventory.has_unfinished_run() {
+        return None;
+    }
+    // The data is still on the host if only the member's `--data-dir` leads past it.
+    let configs = inventory
+        .hosts
+        .iter()
+        .filter_map(|host| host.next_start.known());
+    if configs
+        .flat_map(|config| &config.errors)
+        .any(|error| error.rule == OUTSIDE_MOUNTS_RULE)
+    {
         return None;
     }
     let mut masters = TriedNode::all(inventory).filter(TriedNode::has_control_plane);
