@@ -18,7 +18,7 @@ pub(crate) fn run(bytes: &[u8]) {
             let _ = key_matches(certificate, key);
         }
     }
-    if let Ok(chains) = etcdha_plan::certificate_file::chains(bytes) {
+    if let Ok(chains) = etcdha_steps::certificate_file::chains(bytes) {
         assert!(chains.iter().all(|it| !it.is_empty()));
     }
     let readable: Vec<_> = contents.readable().collect();

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use etcdha_model::request::Query;
-use etcdha_plan::RunResult;
+use etcdha_steps::RunResult;
 
 use super::args::ChangeArgs;
 use super::change::{ChangeResult, StateArgs, nothing_to_do, run_error, still_in_effect};

@@ -7,7 +7,7 @@ use clap::builder::BoolishValueParser;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 use etcdha_model::{without_password, without_private_keys};
-use etcdha_plan::{Receipt, Request};
+use etcdha_steps::{Receipt, Request};
 
 use super::abandon::{self, AbandonArgs};
 use super::apply::{self, ApplyArgs};
@@ -23,10 +23,8 @@ use super::exit_code::ExitCode;
 use super::exporter::{self, ExporterArgs};
 use super::former_commands::{self, FormerCommand};
 use super::frontend::{self, FrontendArgs};
-use super::help;
 use super::history::{self, HistoryArgs};
 use super::init::{self, InitArgs};
-use super::invocation;
 use super::kubeconfig::{self, KubeconfigArgs};
 use super::lint::{self, LintArgs};
 use super::maintenance::{self, EtcdCommandArgs};
@@ -34,7 +32,6 @@ use super::man::{self, ManArgs};
 use super::member::{self, MemberArgs};
 use super::node::{self, NodeArgs};
 use super::output::{Format, Output};
-use super::overview;
 use super::recover::{self, RecoverArgs};
 use super::render::{self, RenderArgs};
 use super::reset::{self, ResetArgs};
@@ -42,10 +39,10 @@ use super::resume::{self, ResumeArgs};
 use super::session::Session;
 use super::snapshot::{self, RestoreClusterArgs, SnapshotArgs};
 use super::status::{self, StatusArgs};
-use super::suggestions;
 use super::supervised_child::{self, SupervisedChildArgs};
 use super::undo::{self, UndoArgs};
 use super::version::{self, VersionArgs};
+use super::{help, invocation, overview, suggestions};
 
 /// Makes a self-hosted Kubernetes control plane highly available, and keeps it running
 #[derive(Debug, Parser)]

@@ -1,7 +1,8 @@
 //! Builds the etcd connection settings from flags and the cluster file.
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::{Host, Hosts};
+use etcdha_model::etcd::{ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
 use etcdha_model::request::{CertificateRequest, Query, SetupRequest, WorkflowRequest};
 use etcdha_model::{ClientUrl, ClusterId, RefusalId, Scheme};
 use etcdha_planner::guards::health::rejected_by;

@@ -116,7 +116,7 @@ fn pages() -> [(&'static str, String); 7] {
         ),
         (
             "a rule of etcdha node check",
-            etcdha_host::node::check::Rule::document(),
+            etcdha_model::host::Rule::document(),
         ),
         (
             "a rule of etcdha snapshot verify",

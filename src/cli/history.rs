@@ -1,7 +1,7 @@
 //! `etcdha history`.
 
 use clap::Args;
-use etcdha_plan::{ClusterRecord, Receipt, RunResult};
+use etcdha_steps::{ClusterRecord, Receipt, RunResult};
 use etcdha_workflow::receipts::owner::is_for_other_cluster;
 use serde::Serialize;
 

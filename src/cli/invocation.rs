@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-
 use etcdha_model::without_private_keys;
-use etcdha_plan::{Options, Request};
+use etcdha_steps::{Options, Request};
 use etcdha_workflow::run::Invocation;
 
 use super::change::StateArgs;

@@ -1,7 +1,7 @@
 //! `--packages`, for the commands that install Kubernetes on hosts.
 
 use clap::Args;
-use etcdha_plan::Progress as Report;
+use etcdha_engine::Progress as Report;
 use etcdha_workflow::ObserveError;
 use etcdha_workflow::packages::{self, Packages, Source};
 

@@ -10,7 +10,6 @@ use etcdha_inventory::recovering::{Disk, RecoveryObservation};
 use etcdha_inventory::restoring::BackupDetails;
 use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{BackupSpec, NodeName, RefusalId, SnapshotLocation, shell_word};
-use etcdha_plan::Plan;
 use etcdha_planner::commands::recover::guards::{check_disks, ensure_no_v2_keys};
 use etcdha_planner::commands::recover::{
     COMMAND, Course, EarlierRecovery, PastEvents, Rescued, course,
@@ -19,6 +18,7 @@ use etcdha_planner::commands::restore::choice::{
     ensure_disks_have_more, ensure_recovery_loses_least,
 };
 use etcdha_planner::commands::restore::cluster::{self as planner, DEFAULT_BUMP, LastWrites};
+use etcdha_steps::Plan;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::collect::recovering::observe;
 use etcdha_workflow::collect::restoring::{ClusterRestoreRequest, last_writes};

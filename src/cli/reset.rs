@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_model::request::WorkflowRequest;
-use etcdha_plan::Request;
+use etcdha_steps::Request;
 use etcdha_workflow::apply::reset::Reset;
 use etcdha_workflow::snapshot::save::SaveRequest;
 use serde::Serialize;

@@ -7,7 +7,7 @@ use clap::Args;
 use etcdha_host::machine;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::shell_word;
-use etcdha_plan::{ClusterRecord, Options, Receipt, Request};
+use etcdha_steps::{ClusterRecord, Options, Receipt, Request};
 use etcdha_workflow::receipts::owner::is_for_other_cluster;
 use etcdha_workflow::receipts::store::FoundReceipt;
 
@@ -17,7 +17,6 @@ use super::cluster_source;
 use super::command::{self, CommandLine, parse, parse_recorded};
 use super::error::{CliError, Outcome};
 use super::invocation::{self, REDACTED};
-
 use super::output::{Output, sanitize};
 use super::session::Session;
 use super::undo::{list_receipts, load};
@@ -185,7 +184,8 @@ fn set_path(options: &mut Options, long: &str, path: Option<&Path>) {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::Plan;
+    use etcdha_engine::load_receipt;
+    use etcdha_steps::Plan;
     use jiff::Timestamp;
 
     use super::*;
@@ -214,7 +214,7 @@ mod tests {
         paths.retain(|path| path.extension().is_some_and(|it| it == "json"));
         assert!(!paths.is_empty());
         for path in paths {
-            let receipt = Receipt::load(&path).unwrap();
+            let receipt = load_receipt(&path).unwrap();
             let request = request_of(&receipt).unwrap_or_else(|| panic!("{}", path.display()));
             let repeated = parse_for(&receipt, &invocation::arguments(&request)).unwrap();
             // A resumed run takes the members that were resolved from the receipt.

@@ -1,8 +1,8 @@
 //! `etcdha status`.
 
 use clap::Args;
-use etcdha_clients::etcd::ClusterError;
 use etcdha_inventory::{Access, Fact, Inventory, Part};
+use etcdha_model::etcd::ClusterError;
 use etcdha_model::{ClusterSpec, counted};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;

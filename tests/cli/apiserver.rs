@@ -1,8 +1,9 @@
 //! `etcdha apiserver` when no apiserver and no etcd answers. The addresses are from the
 //! documentation ranges of RFC 5737.
 
-use etcdha_clients::apiserver::ProcessIdentity;
-use etcdha_plan::{
+use etcdha_engine::store_receipt;
+use etcdha_model::kubernetes::ProcessIdentity;
+use etcdha_steps::{
     Action, ApiserverTarget, ClusterRecord, CredentialFiles, EtcdUse, FileExpectation,
     MemberRecord, Plan, Receipt, Repoint, Step, StepState, WriteFile,
 };
@@ -215,7 +216,8 @@ fn repointed(address: &str) -> Receipt {
 fn receipts_of_a_same_named_node_in_another_cluster_are_ignored() {
     let sandbox = sandbox();
     let receipts = sandbox.path().join("state/receipts");
-    let store = |receipt: &Receipt| receipt.store(receipts.join(receipt.file_name())).unwrap();
+    let store =
+        |receipt: &Receipt| store_receipt(receipt, receipts.join(receipt.file_name())).unwrap();
     store(&repointed("198.51.100.211"));
     let run = expect(0, sandbox.run("apiserver rollback --dry-run"));
     assert!(

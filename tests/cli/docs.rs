@@ -5,7 +5,6 @@ use std::path::Path;
 
 use etcdha::cli::{ExitCode, reference};
 use etcdha_formats::snapshot::verify;
-use etcdha_host::node;
 use etcdha_manifest::lint;
 use etcdha_model::{ClusterSpec, RefusalId};
 use etcdha_pki::check::Rule;
@@ -163,7 +162,7 @@ fn the_rules_for_front_ends_are_documented() {
 fn the_rules_for_hosts_are_documented() {
     check_document(
         "docs/reference/node-rules.md",
-        &node::check::Rule::document(),
+        &etcdha_model::host::Rule::document(),
     );
 }
 

@@ -7,9 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use etcdha::cli::tree;
+use etcdha_engine::load_receipt;
 use etcdha_formats::bundle::Bundle;
 use etcdha_model::{RefusalId, is_recorded_as};
-use etcdha_plan::Receipt;
 use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_workflow::frontend::local;
 use serde_json::Value;
@@ -166,7 +166,7 @@ fn receipts_of_a_release_load_without_loss() {
         paths.retain(|path| path.extension().is_some_and(|ending| ending == "json"));
         for path in paths {
             let old: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-            let opened = serde_json::to_value(Receipt::load(&path).unwrap()).unwrap();
+            let opened = serde_json::to_value(load_receipt(&path).unwrap()).unwrap();
             assert_kept(&old, &opened, &path.display().to_string());
         }
     }

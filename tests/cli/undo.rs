@@ -7,8 +7,9 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use etcdha_engine::{load_receipt, store_receipt};
 use etcdha_host::lock::RunLock;
-use etcdha_plan::{Receipt, StepRecord, StepState};
+use etcdha_steps::{StepRecord, StepState};
 use etcdha_testbed::wait;
 
 use crate::harness::{Sandbox, expect};
@@ -338,7 +339,7 @@ fn a_cluster_file_is_needed_only_where_the_receipt_says_so() {
 /// Edits the receipt to look as if its run was killed during step `begun`, counted from 0.
 fn kill_within(sandbox: &Sandbox, begun: usize) {
     let path = sandbox.path().join(receipts(sandbox).remove(0));
-    let mut receipt = Receipt::load(&path).unwrap();
+    let mut receipt = load_receipt(&path).unwrap();
     receipt.result = None;
     for (index, record) in receipt.steps.iter_mut().enumerate().skip(begun) {
         *record = StepRecord::default();
@@ -346,7 +347,7 @@ fn kill_within(sandbox: &Sandbox, begun: usize) {
             record.state = StepState::Started;
         }
     }
-    receipt.store(&path).unwrap();
+    store_receipt(&receipt, &path).unwrap();
 }
 
 #[test]

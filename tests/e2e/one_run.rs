@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::process::Command;
 
-use etcdha_plan::RunResult;
+use etcdha_steps::RunResult;
 use etcdha_testbed::{Bed, BedConfig, EtcdRelease, Output};
 use etcdha_workflow::receipts::store::list;
 

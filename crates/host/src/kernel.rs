@@ -1,11 +1,10 @@
 //! Kernel state that lasts until the next boot: modules, sysctl settings and swap.
 
-use std::fmt;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use etcdha_model::host::KernelChange;
 
 use super::files::{FileError, failed, read_optional};
 use super::host::Host;
@@ -14,50 +13,6 @@ use super::sysctl;
 
 /// Timeout for one change: swap has to be read back into memory.
 const TIMEOUT: Duration = Duration::from_secs(300);
-
-/// A change to a running kernel.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "change", rename_all = "kebab-case")]
-pub enum KernelChange {
-    /// Loads a module.
-    Load {
-        /// Its name.
-        module: String,
-    },
-    /// Unloads a module, unless it is in use.
-    Unload {
-        /// Its name.
-        module: String,
-    },
-    /// Changes a sysctl setting.
-    Set {
-        /// As sysctl(8) names it.
-        setting: String,
-        value: String,
-    },
-    /// Enables swap.
-    SwapOn {
-        /// The device or file.
-        place: String,
-    },
-    /// Disables swap.
-    SwapOff {
-        /// The device or file.
-        place: String,
-    },
-}
-
-impl fmt::Display for KernelChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Load { module } => write!(f, "load the module {module}"),
-            Self::Unload { module } => write!(f, "unload the module {module}"),
-            Self::Set { setting, value } => write!(f, "set {setting} to {value}"),
-            Self::SwapOn { place } => write!(f, "turn on swap at {place}"),
-            Self::SwapOff { place } => write!(f, "turn off swap at {place}"),
-        }
-    }
-}
 
 /// Applies a change on this machine, or on one reached by ssh.
 ///

@@ -17,6 +17,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::thread;
 
+use etcdha_model::SecretBytes;
 use zeroize::Zeroizing;
 
 use super::files::{self, FileError, SyncMode, failed};
@@ -35,15 +36,6 @@ pub struct Pair {
     pub cert_path: HostPath,
     /// The certificate.
     pub cert: Vec<u8>,
-}
-
-/// Bytes that are wiped when dropped and never printed.
-pub struct SecretBytes(pub Zeroizing<Vec<u8>>);
-
-impl std::fmt::Debug for SecretBytes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SecretBytes(..)")
-    }
 }
 
 /// Which file of a pair this is; decides its permissions.

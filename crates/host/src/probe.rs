@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use etcdha_model::host::SyncLatency;
 use serde::{Deserialize, Serialize};
 
 use super::files::{FileError, failed};
@@ -48,15 +49,6 @@ pub struct ProbeReport {
     pub names: Vec<Vec<IpAddr>>,
     /// The result of connecting to each server.
     pub servers: Vec<ConnectResult>,
-}
-
-/// How long a small write takes to become durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SyncLatency {
-    /// The median.
-    pub p50: Duration,
-    /// The 99th percentile.
-    pub p99: Duration,
 }
 
 /// The result of a connection attempt.

@@ -5,21 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::time::Duration;
 
 use etcdha_model::Host;
+use etcdha_model::host::TcpProbeResult;
 use tokio::time::timeout;
 
 use super::dial::dial;
 use super::hosts::Hosts;
-
-/// The result of a connection attempt.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TcpProbeResult {
-    /// The connection was accepted.
-    Open,
-    /// The host refused the connection.
-    Refused,
-    /// No response, or none from the host itself, with the reason.
-    NoResponse(String),
-}
 
 /// Tries to connect, with a timeout.
 pub async fn probe(hosts: &Hosts, ip: IpAddr, port: u16, time_limit: Duration) -> TcpProbeResult {

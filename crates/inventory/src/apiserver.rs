@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcdha_plan::{ApiserverTarget, EtcdUse};
+use etcdha_steps::{ApiserverTarget, EtcdUse};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 

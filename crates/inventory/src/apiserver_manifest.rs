@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use etcdha_clients::apiserver::{EtcdFlags, ProcessIdentity};
 use etcdha_manifest::apiserver::{ServersOverride, etcd_of};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod};
+use etcdha_model::kubernetes::{EtcdFlags, ProcessIdentity};
 use etcdha_model::{ApiserverUrl, ClientUrl, Host, MemberSpec};
-use etcdha_plan::EtcdUse;
+use etcdha_steps::EtcdUse;
 
 /// The default etcd key prefix of an apiserver.
 const DEFAULT_PREFIX: &str = "/registry";

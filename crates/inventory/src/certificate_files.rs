@@ -8,8 +8,8 @@ use etcdha_model::{ClusterSpec, Endpoint, NodeName, PkiLayout, PkiSpec, Refusal}
 use etcdha_pki::CertificateAuthority;
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
-use etcdha_plan::certificate_file::Chain;
-use etcdha_plan::{Starter, Step};
+use etcdha_steps::certificate_file::Chain;
+use etcdha_steps::{Starter, Step};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{Certificates, EtcdSetup, Expiring, Expiry, Fact};

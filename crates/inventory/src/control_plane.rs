@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use etcdha_clients::apiserver::{ClusterDns, ComponentHealth, ListedNode, ProbeResult, ProxySync};
+use etcdha_model::kubernetes::{ClusterDns, ComponentHealth, ListedNode, ProbeResult, ProxySync};
 use etcdha_model::{Endpoint, Host, NodeName};
 use serde::{Deserialize, Serialize};
 

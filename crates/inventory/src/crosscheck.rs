@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use etcdha_clients::etcd::{ClusterView, EntryFlaw, MemberView};
 use etcdha_formats::datadir::schema::ConfState;
 use etcdha_formats::snapshot::StoredCluster;
 use etcdha_model::MemberId;
+use etcdha_model::etcd::{ClusterView, EntryFlaw, MemberView};
 
 use crate::{HostFacts, Inventory};
 

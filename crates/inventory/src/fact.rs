@@ -1,8 +1,8 @@
 //! A fact that may be missing for three different reasons.
 
+use std::error::Error;
 use std::fmt;
 
-use etcdha_host::files::FileError;
 use serde::{Deserialize, Serialize};
 
 /// What is known about one thing.
@@ -39,8 +39,11 @@ impl<T> Fact<T> {
     }
 
     /// Like [`Fact::of`], for a result from a host. The reason includes the system's error.
-    pub fn read(result: Result<Option<T>, FileError>) -> Self {
-        Self::of(result.map_err(|error| format!("{error}: {}", error.source)))
+    pub fn read(result: Result<Option<T>, impl Error>) -> Self {
+        Self::of(result.map_err(|error| match error.source() {
+            Some(source) => format!("{error}: {source}"),
+            None => error.to_string(),
+        }))
     }
 
     /// Returns the value, or `None` if the thing is known not to exist.

@@ -1,20 +1,20 @@
 //! The facts about one node's host.
 
-use crate::programs::NodeHealth;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use etcdha_formats::snapshot::StoredCluster;
-use etcdha_host::node::Account;
+use etcdha_model::host::Account;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterId, EtcdVersion, Host, MemberId, NodeName, Refusal};
-use etcdha_plan::Supervisor;
+use etcdha_steps::Supervisor;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::host_files::HostFiles;
 use crate::pods::MasterPods;
+use crate::programs::NodeHealth;
 use crate::remains::Remains;
 use crate::{EtcdSetup, Fact, JobRun, MemberConfig, Schedule};
 

@@ -1,8 +1,7 @@
 //! The results of the rules that `node check` applies to the hosts.
 
-pub use etcdha_host::node::check::{Finding, Rule};
-use etcdha_host::probe::SyncLatency;
 use etcdha_model::NodeName;
+use etcdha_model::host::{Finding, SyncLatency};
 use serde::{Deserialize, Serialize};
 
 /// A host that was checked.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_model::PkiSpec;
-use etcdha_plan::needs_content;
+use etcdha_steps::needs_content;
 
 use crate::EtcdSetup;
 

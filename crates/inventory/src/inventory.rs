@@ -1,15 +1,13 @@
 //! The top level of the inventory.
 
-use crate::programs::LintViolation;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use etcdha_clients::etcd::{ClusterView, Consistency, V2Contents};
 use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_formats::snapshot::schedule::LastRun;
-use etcdha_model::Revision;
+use etcdha_model::etcd::{ClusterView, Consistency, V2Contents};
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal};
+use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal, Revision};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +21,7 @@ use crate::lost_address::LostAddress;
 use crate::matching::node_of_member;
 use crate::moving::Moving;
 use crate::nodes::{BareHosts, ClusterNodes, NodeChecks};
+use crate::programs::LintViolation;
 use crate::rebuilding::Rebuilding;
 use crate::repairing::Repairing;
 use crate::repointing::Repointing;

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use etcdha_model::host::Account;
 use etcdha_model::{CaFiles, NodeName};
 use etcdha_pki::{CertificateKind, KeyKind, Name, PairPaths, TemplateFinding, TemplateSet};
-use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_steps::{FileExpectation, WriteFile};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::joining::Account;
 use crate::{PairState, PeerCa};
 
 /// What was found.

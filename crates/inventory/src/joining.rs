@@ -4,13 +4,13 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::{ClusterError, Consistency};
-pub use etcdha_host::node::{Account, DataDirState};
 use etcdha_manifest::EtcdService;
+use etcdha_model::etcd::{ClusterError, Consistency};
+use etcdha_model::host::{Account, DataDirState};
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberId, NodeName};
 use etcdha_pki::{CertificateKind, Name, TemplateSet};
-use etcdha_plan::WriteFile;
+use etcdha_steps::WriteFile;
 
 use crate::{PairState, PeerCa};
 
@@ -127,10 +127,10 @@ pub struct CaKeyCopies {
 
 impl CaKeyCopies {
     /// Returns the step that gives a host a copy, if it lacks one and may get it.
-    pub fn copy_to(&self, name: &NodeName) -> Option<etcdha_plan::Action> {
+    pub fn copy_to(&self, name: &NodeName) -> Option<etcdha_steps::Action> {
         let is_due = self.may_be_copied && *name != self.source && !self.holders.contains(name);
         is_due.then(|| {
-            etcdha_plan::Action::CopyFromMaster(etcdha_plan::CopyFromMaster {
+            etcdha_steps::Action::CopyFromMaster(etcdha_steps::CopyFromMaster {
                 from: self.source.clone(),
                 paths: vec![self.path.clone()],
                 directories: Vec::new(),
@@ -153,7 +153,7 @@ pub struct JoiningService {
     /// The account that runs it.
     pub account: Option<Account>,
     /// The steps that supply the program and the account. The other fields count on them.
-    pub preparations: Vec<etcdha_plan::Action>,
+    pub preparations: Vec<etcdha_steps::Action>,
     /// Another installer's service, which takes the place of ours.
     pub inherited: Option<Inherited>,
 }

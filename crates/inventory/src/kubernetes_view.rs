@@ -5,10 +5,10 @@
 
 use std::path::PathBuf;
 
-use etcdha_clients::apiserver::NodeState;
-use etcdha_clients::etcd::{ClusterView, MemberView};
+use etcdha_model::etcd::{ClusterView, MemberView};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{ClusterSpec, MemberId, NodeName};
-use etcdha_plan::{SetKubeadmState, UpdateKubeadmConfig};
+use etcdha_steps::{SetKubeadmState, UpdateKubeadmConfig};
 use serde::{Deserialize, Serialize};
 
 use crate::Fact;

@@ -64,21 +64,3 @@ pub use part::Part;
 pub use releases::Releases;
 pub use runs::{PendingRemovals, Runs, UnfinishedRun};
 pub use saved::SavedInventoryError;
-
-/// The values in which etcd's answers are recorded. The client that makes them is left out, so that
-/// a crate which depends only on this one can't send a request.
-pub mod etcd {
-    pub use etcdha_clients::etcd::{
-        Alarm, Changes, ClusterError, ClusterView, Consistency, EntryFlaw, Evidence, MemberInfo,
-        MemberStatus, MemberView, MembershipChange, NOSPACE, OtherCluster, Quorum, QuorumRisk,
-        QuorumStatus, Rejection, V2Contents, Voters,
-    };
-}
-
-/// The values in which the answers of Kubernetes are recorded.
-pub mod kubernetes {
-    pub use etcdha_clients::apiserver::{
-        ClusterDns, ComponentHealth, DnsDeployment, EtcdFlags, ListedNode, NodeState, Pod,
-        ProbeResult, ProcessIdentity, ProxySync,
-    };
-}

@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use etcdha_clients::etcd::ClusterView;
 use etcdha_manifest::EtcdService;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{Endpoint, MemberId, MemberSpec, NodeName};
-use etcdha_plan::LeafIssue;
+use etcdha_steps::LeafIssue;
 
 /// Holds the former address while a move is unfinished.
 pub const MARKER: &str = "/var/lib/etcdha/former-address";

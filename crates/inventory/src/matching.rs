@@ -4,8 +4,8 @@
 //! until it starts, a peer URL may use a DNS name, and a member that moves is listed at its former
 //! address. So each caller says what has to agree.
 
-use etcdha_clients::apiserver::ListedNode;
-use etcdha_clients::etcd::{MemberInfo, MemberView};
+use etcdha_model::etcd::{MemberInfo, MemberView};
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ClientUrl, ClusterSpec, Endpoint, Host, MemberSpec};
 
 /// What has to agree between the cluster file and the member list.

@@ -6,7 +6,7 @@ use etcdha_manifest::pod::StaticPod;
 use etcdha_model::request::Request;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{MemberId, MemberSpec, NodeName};
-use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_steps::{FileExpectation, WriteFile};
 use serde::{Deserialize, Serialize};
 
 use crate::EtcdSetup;

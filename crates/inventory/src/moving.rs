@@ -6,7 +6,7 @@ use std::path::Path;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_manifest::{AddressError, EtcdAddresses, dropped_client_urls, readdress};
 use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName};
-use etcdha_plan::{FileExpectation, LeafIssue, WriteFile};
+use etcdha_steps::{FileExpectation, LeafIssue, WriteFile};
 
 use crate::{EtcdSetup, RestartedBy};
 

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use etcdha_host::node::Account;
+use etcdha_model::host::Account;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-pub use etcdha_host::node::pod_log::Reason;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::NodeName;
+pub use etcdha_model::host::Reason;
 use serde::{Deserialize, Serialize};
 
 /// What a master's host shows about its control plane.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use etcdha_clients::apiserver::ComponentHealth;
 use etcdha_model::Endpoint;
+use etcdha_model::kubernetes::ComponentHealth;
 use serde::{Deserialize, Serialize};
 
 use crate::needed_files::NeededFile;

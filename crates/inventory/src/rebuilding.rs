@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use etcdha_formats::snapshot::saved_files::SavedHost;
-pub use etcdha_host::tcp::TcpProbeResult;
 use etcdha_manifest::kubeadm::component::ComponentPod;
+use etcdha_model::host::Account;
+pub use etcdha_model::host::TcpProbeResult;
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ClusterId, EtcdUrl, NodeName};
-use etcdha_plan::{ApiClient, InitFiles, Step, Transient};
+use etcdha_steps::{ApiClient, InitFiles, Step, Transient};
 use serde_json::Value;
 
-use crate::joining::Account;
-use crate::kubernetes::ListedNode;
 use crate::nodes::EtcdHost;
 use crate::restoring::{MemberTarget, ObservedSnapshot};
 

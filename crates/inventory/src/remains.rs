@@ -7,8 +7,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::StoredCluster;
-use etcdha_host::node::HOST_STATE;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_model::host::HOST_STATE;
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use etcdha_formats::snapshot::StoredCluster;
 use etcdha_formats::snapshot::saved_files::SavedHost;
-use etcdha_host::node::Account;
+use etcdha_model::host::Account;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterId, MemberId, NodeName};
 use etcdha_pki::inspect::CertificateFacts;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use etcdha_clients::apiserver::EtcdFlags;
-use etcdha_clients::etcd::Changes;
+use etcdha_model::etcd::Changes;
+use etcdha_model::kubernetes::EtcdFlags;
 use etcdha_model::{ClientUrl, ClusterId, NodeName, Refusal, Revision, is_recorded_as};
-use etcdha_plan::{ApiserverTarget, FileExpectation};
+use etcdha_steps::{ApiserverTarget, FileExpectation};
 
 use crate::apiserver_manifest::{ApiserverSettings, FileProblem, FoundManifest};
 

@@ -2,7 +2,7 @@
 
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{ClusterId, Fix, MemberId, NodeName, advice};
-use etcdha_plan::MemberRecord;
+use etcdha_steps::MemberRecord;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

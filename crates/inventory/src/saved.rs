@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use etcdha_manifest::EtcdSettings;
 use etcdha_model::{ClusterSpec, recorded_text, withheld, without_credentials};
-use etcdha_plan::WriteFile;
+use etcdha_steps::WriteFile;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};

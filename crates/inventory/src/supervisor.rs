@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::bootstrap::joining_service;
 use etcdha_model::{ClusterId, EtcdVersion, MemberId};
-use etcdha_plan::WriteFile;
+use etcdha_steps::WriteFile;
 
 use crate::joining_edit;
 

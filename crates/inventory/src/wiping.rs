@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcdha_plan::Action;
+use etcdha_steps::Action;
 
 use crate::InstalledMember;
 

@@ -10,13 +10,16 @@ mod counted;
 mod drains;
 mod duration;
 mod endpoint;
+pub mod etcd;
 mod etcd_faults;
 mod finding;
 mod fix;
 mod hex;
+pub mod host;
 mod html;
 mod ids;
 mod key_algorithm;
+pub mod kubernetes;
 mod kubernetes_version;
 mod metrics;
 mod no_proxy;
@@ -70,8 +73,8 @@ pub use refusal::Refusal;
 pub use refusal_id::RefusalId;
 pub use remote_key::{RemoteKey, replace_private_keys};
 pub use secrets::{
-    is_recorded_as, is_withheld, recorded_sha256, recorded_text, serialize_recorded, withheld,
-    without_credentials, without_private_keys, without_secret,
+    SecretBytes, is_recorded_as, is_withheld, recorded_sha256, recorded_text, serialize_recorded,
+    withheld, without_credentials, without_private_keys, without_secret,
 };
 pub use sha256::Sha256;
 pub use shell_word::shell_word;

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 use serde::Serializer;
+use zeroize::Zeroizing;
 
 use super::{Sha256, file_bytes, hex};
 
@@ -124,6 +125,15 @@ fn may_hold_secret(text: &str) -> bool {
     SECRET_WORDS.iter().any(|word| text.contains(word))
         || text.split("://").skip(1).any(has_login)
         || text.lines().any(is_fstab_swap)
+}
+
+/// Bytes that are wiped when dropped and never printed.
+pub struct SecretBytes(pub Zeroizing<Vec<u8>>);
+
+impl std::fmt::Debug for SecretBytes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SecretBytes(..)")
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use etcdha_model::NodeName;
-use etcdha_plan::{CredentialFiles, Target};
+use etcdha_steps::{CredentialFiles, Target};
 
 /// The path at which kubeadm puts the administrator's kubeconfig.
 pub const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";

@@ -13,7 +13,7 @@ use etcdha_pki::{
     CertificateKind, IssueError, LeafRequest, NameError, ProfileError, San, SanError, Subject,
     TemplateSet, check_leaf, key_beside,
 };
-use etcdha_plan::{LeafIssue, LeafParams, Transient};
+use etcdha_steps::{LeafIssue, LeafParams, Transient};
 
 use crate::member_files::pair_in;
 
@@ -37,7 +37,7 @@ pub enum LeafError {
 /// Where a leaf's files are written.
 #[derive(Clone, Copy, Debug)]
 pub struct LeafDestination<'a> {
-    /// The node of the [`etcdha_plan::Context`] that they are written on.
+    /// The node of the engine's context that they are written on.
     pub on: &'a str,
     /// The certificate directory there.
     pub directory: &'a Path,

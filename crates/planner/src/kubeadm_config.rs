@@ -4,7 +4,7 @@ use etcdha_inventory::{Fact, KubernetesView};
 use etcdha_manifest::member_lists::{external_endpoints, with_external_endpoints};
 use etcdha_model::request::Query;
 use etcdha_model::{ClientUrl, ClusterSpec, Refusal, RefusalId, Topology, advice};
-use etcdha_plan::{Action, Plan, Step, Target, UpdateKubeadmConfig};
+use etcdha_steps::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 
 /// Inserts a step at index `at` that sets the state `existing` in kubeadm's ConfigMap.
 pub fn set_state(kubernetes: &Fact<KubernetesView>, plan: &mut Plan, at: usize) {

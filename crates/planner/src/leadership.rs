@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
-use etcdha_inventory::etcd::{ClusterView, MemberView, QuorumStatus};
 use etcdha_model::MemberId;
-use etcdha_plan::{Action, MoveLeader, Step, Target, VotersAfter};
+use etcdha_model::etcd::{ClusterView, MemberView, QuorumStatus};
+use etcdha_steps::{Action, MoveLeader, Step, Target, VotersAfter};
 
 pub(crate) fn voters(quorum_status: QuorumStatus) -> VotersAfter {
     VotersAfter {

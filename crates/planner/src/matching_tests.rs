@@ -2,11 +2,10 @@
 //! crate because the examples depend on the inventory.
 
 use etcdha_examples::{spec_of, view};
-use etcdha_inventory::etcd::MemberInfo;
-use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::matching::MatchBy::{
-    AnyAddress, PeerOrClientUrl, PeerUrl, PeerUrlAndName, PeerUrlOrName,
+    self, AnyAddress, PeerOrClientUrl, PeerUrl, PeerUrlAndName, PeerUrlOrName,
 };
+use etcdha_model::etcd::MemberInfo;
 
 /// Returns the ways in which m1 is still found after `change` has edited its list entry.
 fn ways_after(change: fn(&mut MemberInfo)) -> Vec<MatchBy> {

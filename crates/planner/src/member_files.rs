@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::issuance::ServiceAccess;
-use etcdha_inventory::joining::Account;
 use etcdha_manifest::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig, UrlForms,
 };
+use etcdha_model::host::Account;
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl};
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths_of, file_in, kinds_of, leaf_paths_of};
-use etcdha_plan::{Action, ChownFiles};
+use etcdha_steps::{Action, ChownFiles};
 
 /// etcd's own default, which says nothing about the cluster.
 pub const DEFAULT_TOKEN: &str = "etcd-cluster";

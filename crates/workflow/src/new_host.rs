@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use etcdha_formats::packages::{Contents, Entry, PackageFile};
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{Account, Node};
+use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
+use etcdha_model::host::Account;
 use etcdha_model::{EtcdVersion, RefusalId, ServiceSpec};
-use etcdha_plan::{Action, AddUser, FileToInstall, InstallFiles};
+use etcdha_steps::{Action, AddUser, FileToInstall, InstallFiles};
 
 use crate::hosts::etcd_service;
 use crate::hosts::files::operator_node;

@@ -1,8 +1,8 @@
 //! The error type for observing members and their apiservers.
 
-use etcdha_clients::etcd::ClusterError;
+use etcdha_engine::ReceiptError;
 use etcdha_host::files::FileError;
-use etcdha_plan::ReceiptError;
+use etcdha_model::etcd::ClusterError;
 
 use super::Refusal;
 use crate::IssuingError;

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::{Applied, Context};
 use etcdha_inventory::Inventory;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, NodeName, parse_duration};
-use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
 use etcdha_planner::commands::repoint::plan;
 use etcdha_planner::request::{EtcdTlsFiles, RepointRequest, ServerSelection};
+use etcdha_steps::{Action, Outcome as StepOutcome, Plan};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver::nodes::control_plane;
 use etcdha_workflow::hosts::files::operator_node;

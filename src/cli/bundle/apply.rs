@@ -1,9 +1,8 @@
 //! `etcdha bundle apply`.
 
 use clap::Args;
-use etcdha_plan::Context;
+use etcdha_engine::Context;
 use etcdha_workflow::bundle::plan;
-
 use serde::Serialize;
 
 use super::inspect::{SourceArgs, describe, print_next_commands};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_plan::Action;
+use etcdha_steps::Action;
 use etcdha_workflow::certs::client::{ClientFiles, etcdctl_command, plan};
 use etcdha_workflow::certs::sign::certificate_at;
 use serde::Serialize;

@@ -1,10 +1,10 @@
 //! `etcdha certs csr`.
 
 use clap::Args;
+use etcdha_engine::Context;
 use etcdha_model::NodeName;
 use etcdha_model::request::SetupRequest;
 use etcdha_pki::{CertificateKind, Strictness};
-use etcdha_plan::Context;
 use etcdha_planner::request::Existing;
 use etcdha_workflow::certs::csr::{ObservedPair, RequestState, observe, plan};
 use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};

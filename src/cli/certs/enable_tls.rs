@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_engine::Context;
 use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_pki::Strictness;
-use etcdha_plan::Context;
 use etcdha_planner::commands::enable_tls::plan;
 use etcdha_planner::request::Existing;
 use etcdha_workflow::certs::generate::{self, CertsDestination, CertsRequest};

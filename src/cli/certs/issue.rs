@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use etcdha_engine::{Applied, Context};
 use etcdha_inventory::PairState;
 use etcdha_inventory::issuance::NodeCerts;
 use etcdha_model::request::{Query, SetupRequest};
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_pki::inspect::{self, CertificateFacts};
-use etcdha_plan::{Action, Applied, Context, MakeLeaves, Outcome as StepOutcome, Plan};
+use etcdha_steps::{Action, MakeLeaves, Outcome as StepOutcome, Plan};
 use etcdha_workflow::certs::generate::{
     CertsDestination, CertsObservation, CertsRequest, GenError, observe, plan,
 };

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_engine::Context;
 use etcdha_pki::{RevocationList, RevocationReason, Serial, parse_lifetime};
-use etcdha_plan::Context;
 use etcdha_workflow::certs::revoke::{
     RevokeError, RevokeObservation, RevokeOptions, Target, ensure_list_is_at_hand, observe, plan,
 };

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_engine::Context;
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateKind, San, Strictness};
-use etcdha_plan::Context;
 use etcdha_workflow::certs::sign::{
     Candidate, ExistingCertificate, SignError, SignObservation, SignOptions, certificate_at,
     observe, plan,

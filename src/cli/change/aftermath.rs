@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use etcdha_engine::NotServing;
 use etcdha_model::{NodeName, counted};
-use etcdha_plan::{NotServing, Step, Target};
+use etcdha_steps::{Step, Target};
 
 /// The most kinds of steps that are listed. The receipt has all of them.
 const MAX_LINES: usize = 6;
@@ -82,7 +83,7 @@ pub(super) fn after_rollback(
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::{Action, RemoveDir};
+    use etcdha_steps::{Action, RemoveDir};
 
     use super::*;
 

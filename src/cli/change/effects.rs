@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use etcdha_plan::{Action, InitPart, JoinPart, KubeProxyEdit, Plan, Reversibility, Step};
+use etcdha_steps::{Action, InitPart, JoinPart, KubeProxyEdit, Plan, Reversibility, Step};
 
 /// A longer list of names ends with the number of the others.
 const MAX_NAMES: usize = 4;

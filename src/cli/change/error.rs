@@ -1,11 +1,12 @@
 //! The messages for a run that did not begin or did not finish.
 
+use etcdha_engine::{Failure, StepError};
 use etcdha_host::lock::LockError;
 use etcdha_host::trust::InsecurePermissions;
 use etcdha_inventory::UnfinishedRun;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{RefusalId, node_path};
-use etcdha_plan::{Failure, StepError, Target};
+use etcdha_steps::Target;
 use etcdha_workflow::run::{Run, RunError};
 
 use super::{aftermath, list, state};

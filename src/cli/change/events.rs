@@ -4,9 +4,8 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_plan::{
-    Action, Events, Outcome, Plan, Progress as StepProgress, ReceiptError, Step, StepError,
-};
+use etcdha_engine::{Events, Progress as StepProgress, ReceiptError, StepError};
+use etcdha_steps::{Action, Outcome, Plan, Step};
 
 use super::Detail;
 use super::effects::{hosts_of, some_names};

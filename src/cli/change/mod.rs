@@ -13,9 +13,10 @@ use std::path::PathBuf;
 
 pub(super) use aftermath::still_in_effect;
 pub(super) use error::{insecure_state_error, run_error, ways_out, with_ways_out};
+use etcdha_engine::{Applied, Context};
 use etcdha_model::request::WorkflowRequest;
-use etcdha_plan::{Applied, Context, Plan};
 use etcdha_planner::rolling::needs_consent_to_pause;
+use etcdha_steps::Plan;
 use etcdha_workflow::receipts::store::remove_temp_files;
 pub(super) use etcdha_workflow::run::Scope;
 use etcdha_workflow::run::{ActiveRun, Run};
@@ -115,7 +116,7 @@ impl<'a> Change<'a> {
             .plan
             .steps
             .iter()
-            .any(|step| matches!(step.action, etcdha_plan::Action::SwapData(_)))
+            .any(|step| matches!(step.action, etcdha_steps::Action::SwapData(_)))
         {
             format!("{question}, which replace the cluster's data?")
         } else {

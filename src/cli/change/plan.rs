@@ -1,6 +1,6 @@
 //! Renders a plan as a table or as a JSON document.
 
-use etcdha_plan::{Plan, Reversibility};
+use etcdha_steps::{Plan, Reversibility};
 use serde::Serialize;
 
 use crate::cli::output::json::v1;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args};
-use etcdha_host::node::HOST_STATE;
+use etcdha_model::host::HOST_STATE;
 use etcdha_model::shell_word;
 
 /// The environment variable for `--state-dir`.

@@ -1,7 +1,7 @@
 //! `etcdha config upload`.
 
 use clap::Args;
-use etcdha_plan::Context;
+use etcdha_engine::Context;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::kubeadm::update::{observe, plan};
 

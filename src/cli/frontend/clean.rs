@@ -1,7 +1,7 @@
 //! `etcdha frontend remove --this-host`.
 
 use clap::Args;
-use etcdha_plan::Context;
+use etcdha_engine::Context;
 use etcdha_workflow::frontend::install::{
     clean, drains_elsewhere, ensure_no_controller, observe_here, observe_kernel_for_removal,
     with_own_file,

@@ -9,7 +9,7 @@ use clap::Args;
 use etcdha_balancer::controller::report::{ControllerReport, ServerReport};
 use etcdha_balancer::dataplane::plan::Operation;
 use etcdha_host::lock::RunLock;
-use etcdha_host::tcp::TcpProbeResult;
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Drains, Frontend, NodeName, counted};
 use etcdha_workflow::frontend::local::{

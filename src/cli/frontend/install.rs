@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_engine::Context;
 use etcdha_host::Host;
 use etcdha_model::request::FrontEndRequest;
-use etcdha_plan::Context;
 use etcdha_workflow::frontend::files::FrontendKind;
 use etcdha_workflow::frontend::install::{
     InstallRequest, ObservedNode, observe, observe_kernel, observe_kernel_for_removal, plan,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use clap::Args;
 use etcdha_balancer::dataplane::plan::DesiredState;
-use etcdha_host::tcp::TcpProbeResult;
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Drains, Frontend, PlaneChoice, counted};
 use etcdha_workflow::frontend::local::{

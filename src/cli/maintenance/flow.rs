@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::Context;
 use etcdha_model::{ClusterSpec, NodeName};
-use etcdha_plan::{Context, Plan};
 use etcdha_planner::Request;
 use etcdha_planner::commands::release::is_repair;
+use etcdha_steps::Plan;
 use etcdha_workflow::maintenance::{self, RollingRequest};
 use etcdha_workflow::{Cluster, ObserveError};
 
@@ -20,8 +21,7 @@ use crate::cli::change::{
 };
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::output::Output;
-use crate::cli::output::sanitize;
+use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, Quorum};
+use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport};
+use etcdha_engine::{Applied, Context};
+use etcdha_model::etcd::Quorum;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, NodeName, Topology};
-use etcdha_plan::{Applied, Context, Plan};
 use etcdha_planner::commands::topology::{plan, still_voting};
 use etcdha_planner::request::{AddRequest, RepointRequest, ServerSelection};
+use etcdha_steps::Plan;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver::nodes::control_plane;
 use etcdha_workflow::member::add::AddObservation;

@@ -5,10 +5,11 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_clients::etcd::{AvailabilityReport, ClusterAccess, Quorum, verify_consistency};
+use etcdha_clients::etcd::{AvailabilityReport, ClusterAccess, verify_consistency};
+use etcdha_model::etcd::Quorum;
 use etcdha_model::request::{Query, RepointRequest, ServerSelection, WorkflowRequest};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Topology, counted};
-use etcdha_plan::Outcome as StepOutcome;
+use etcdha_steps::Outcome as StepOutcome;
 use etcdha_workflow::member::add::AddSummary;
 use etcdha_workflow::member::phases::{MemberChange, PhaseResult};
 use etcdha_workflow::ssh::derive_destination;

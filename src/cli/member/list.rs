@@ -1,7 +1,7 @@
 //! `etcdha member list`.
 
 use clap::Args;
-use etcdha_clients::apiserver::NodeState;
+use etcdha_model::kubernetes::NodeState;
 use etcdha_planner::examine::remarks::Remark;
 use etcdha_planner::examine::status::ClusterStatus;
 use etcdha_workflow::collect::{Purpose, Sources, collect};

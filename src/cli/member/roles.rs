@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_engine::Context;
 use etcdha_inventory::{Inventory, Part};
-use etcdha_plan::{Context, Plan};
 use etcdha_planner::commands::{self, roles};
 use etcdha_planner::{Options, PromoteRequest, Request};
+use etcdha_steps::Plan;
 use etcdha_workflow::Refusal;
 use etcdha_workflow::collect::{Purpose, Sources, collect};
 use serde::Serialize;

@@ -1,6 +1,6 @@
 //! Formats a member for tables and JSON.
 
-use etcdha_clients::apiserver::NodeState;
+use etcdha_model::kubernetes::NodeState;
 use etcdha_planner::examine::remarks::Remark;
 use etcdha_planner::examine::status::MemberRow;
 

@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::Context;
 use etcdha_inventory::lost_address::LostAddress;
 use etcdha_model::NodeName;
 use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_pki::CertificateAuthority;
-use etcdha_plan::{Context, Plan};
 use etcdha_planner::commands::recover;
 use etcdha_planner::commands::update::address_gone::plan as plan_without_address;
 use etcdha_planner::commands::update::{COMMAND, plan};
 use etcdha_planner::request::UpdateRequest;
+use etcdha_steps::Plan;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 use etcdha_workflow::member::update::{address_gone, declare, moved, observe};

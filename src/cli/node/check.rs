@@ -1,8 +1,8 @@
 //! `etcdha node check`.
 
 use clap::Args;
-use etcdha_host::node::check::Finding;
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
+use etcdha_model::host::Finding;
 use etcdha_model::{NodeName, Severity, counted};
 use etcdha_workflow::node::check::check;
 use serde::Serialize;

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::s3::S3Access;
+use etcdha_engine::Context;
 use etcdha_formats::snapshot::{Reason, Retention};
 use etcdha_model::{SnapshotLocation, parse_duration};
-use etcdha_plan::{Action, Context, Step};
+use etcdha_steps::{Action, Step};
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot::store::{
@@ -205,13 +206,13 @@ pub(super) async fn prune(
 /// Reports what a store has kept. Returns an error unless that is only what it has locked.
 fn note_leftovers(
     steps: &[Step],
-    outcomes: &[etcdha_plan::Outcome],
+    outcomes: &[etcdha_steps::Outcome],
     decisions: &mut [PruneDecision],
     output: &Output,
 ) -> Option<CliError> {
     let (mut failures, mut locked, mut has_versions) = (Vec::new(), Vec::new(), false);
     for (step, outcome) in steps.iter().zip(outcomes) {
-        let etcdha_plan::Outcome::RemovedFromStore {
+        let etcdha_steps::Outcome::RemovedFromStore {
             problem,
             is_locked,
             is_only_hidden,

@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_engine::{Context, Journal, ReceiptError, RolledBack, load_trusted_receipt, roll_back};
 use etcdha_host::machine;
 use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_model::{RefusalId, shell_word};
-use etcdha_plan::{
-    Action, ClusterRecord, Context, Journal, Receipt, ReceiptError, RolledBack, Target, roll_back,
-};
+use etcdha_steps::{Action, ClusterRecord, Receipt, Target};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::receipts::owner::{Owner, is_for_other_cluster, owner};
@@ -325,7 +324,7 @@ pub(super) fn list_receipts(run: &Run, output: &Output) -> Result<Listing, CliEr
 }
 
 pub(super) fn load(path: &Path) -> Result<Receipt, CliError> {
-    Receipt::load_trusted(path).map_err(receipt_error)
+    load_trusted_receipt(path).map_err(receipt_error)
 }
 
 pub(super) fn receipt_error(error: ReceiptError) -> CliError {

@@ -3,8 +3,8 @@
 use std::fs;
 
 use etcdha_inventory::Inventory;
-use etcdha_plan::Receipt;
 use etcdha_planner::simulator::Simulator;
+use etcdha_steps::Receipt;
 use etcdha_testbed::capture;
 
 use super::discovered;

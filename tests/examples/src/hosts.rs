@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use etcdha_inventory::etcd::ClusterView;
-use etcdha_inventory::kubernetes::{NodeState, ProcessIdentity};
 use etcdha_inventory::{
     Access, ApiserverPod, ApiserverRow, ClusterFile, DataDirectory, EtcdProcess, EtcdSetup, Fact,
     HostFacts, Inventory, KubernetesView, MANIFEST_DIR, StartFile,
 };
 use etcdha_manifest::EtcdService;
+use etcdha_model::etcd::ClusterView;
+use etcdha_model::kubernetes::{NodeState, ProcessIdentity};
 use etcdha_model::systemd::{Service, ServiceFile, Specifiers};
 use etcdha_model::{ClusterSpec, NodeName};
-use etcdha_plan::{ApiserverTarget, CredentialFiles, EtcdUse};
+use etcdha_steps::{ApiserverTarget, CredentialFiles, EtcdUse};
 use serde_json::json;
 
 /// A manifest of etcd 3.5.16, to which a test can append flags.

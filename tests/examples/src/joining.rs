@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use etcdha_inventory::etcd::Consistency;
-use etcdha_inventory::joining::{CaFileState, DataDirState, Joining, JoiningHost, PortState};
+use etcdha_inventory::joining::{CaFileState, Joining, JoiningHost, PortState};
 use etcdha_inventory::{MemberConfig, PairState, read_pod};
+use etcdha_model::etcd::Consistency;
+use etcdha_model::host::DataDirState;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, MemberId, NodeName, Revision};
 use etcdha_pki::{Strictness, TemplateSet, kinds_for};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use etcdha_inventory::etcd::{
+use etcdha_model::etcd::{
     ClusterView, Evidence, MemberInfo, MemberStatus, MemberView, OtherCluster,
 };
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, Revision};

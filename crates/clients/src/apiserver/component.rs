@@ -10,26 +10,12 @@ use std::time::Duration;
 
 use etcdha_host::Hosts;
 use etcdha_host::http::request::{HttpErrorKind, HttpResponse, get_unverified};
+use etcdha_model::kubernetes::ComponentHealth;
 use etcdha_model::{EtcdUrl, Host};
-use serde::{Deserialize, Serialize};
 
 use super::error::ApiError;
 use super::health::failed_checks;
 use super::process::values;
-
-/// The state of a scheduler or a controller manager.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum ComponentHealth {
-    /// It is healthy, and works only while it holds the lease.
-    Healthy,
-    /// It is healthy, and works whether or not another one does.
-    WithoutElection,
-    /// It does not work, for this reason.
-    Unhealthy(String),
-    /// It could not be asked, for this reason.
-    Unknown(String),
-}
 
 /// Asks the process with this command line. `hosts` must dial from its host.
 pub async fn component_health(

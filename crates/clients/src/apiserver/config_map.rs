@@ -1,5 +1,7 @@
 //! Reads single entries of ConfigMaps.
 
+use etcdha_model::kubernetes::config_map_path;
+
 use super::access::ApiAccess;
 use super::error::ApiError;
 
@@ -12,9 +14,4 @@ pub async fn config_map_entry(
 ) -> Result<Option<String>, ApiError> {
     let object = access.object(&config_map_path(namespace, name)).await?;
     Ok(object.and_then(|object| object["data"][key].as_str().map(str::to_owned)))
-}
-
-/// The path of a ConfigMap in the API.
-pub fn config_map_path(namespace: &str, name: &str) -> String {
-    format!("/api/v1/namespaces/{namespace}/configmaps/{name}")
 }

@@ -10,15 +10,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use etcdha_host::Hosts;
 use etcdha_host::http::request::{self, HttpErrorKind, HttpRequest};
-use etcdha_model::{Endpoint, EtcdUrl, Host};
+use etcdha_model::kubernetes::{Pod, ProxySync};
+use etcdha_model::{EtcdUrl, Host};
 use hyper::Method;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::access::ApiAccess;
 use super::config_map::config_map_entry;
 use super::error::ApiError;
-use super::pod::Pod;
+use super::pod::list_pods;
 
 const NAME: &str = "kube-proxy";
 const DAEMON_SET: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
@@ -43,18 +44,6 @@ pub struct KubeProxy {
 fn lacks_permission(error: &ApiError) -> bool {
     let text = error.to_string();
     text.contains("cannot impersonate") || text.contains("cannot create resource")
-}
-
-/// Whether a kube-proxy has synced.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum ProxySync {
-    /// It has. The process uses this server, if that is known.
-    Synced(Option<Endpoint>),
-    /// It has not, for this reason.
-    NotSynced(String),
-    /// That could not be seen, for this reason.
-    Unknown(String),
 }
 
 impl KubeProxy {
@@ -132,7 +121,7 @@ impl KubeProxy {
     }
 
     async fn list(access: &ApiAccess, query: &str) -> Result<Vec<Pod>, ApiError> {
-        let mut pods = Pod::list(access, query).await?;
+        let mut pods = list_pods(access, query).await?;
         pods.retain(|pod| pod.owner.as_deref() == Some(NAME));
         Ok(pods)
     }
@@ -153,12 +142,10 @@ impl KubeProxy {
         if let Some(hosts) = from_node {
             let answer = request::get(hosts, &url, "/metrics", None, access.timeout).await;
             by_metrics = match answer {
-                Ok(response) if response.status == 200 => {
-                    match ProxySync::from_metrics(&response.body) {
-                        synced @ ProxySync::Synced(_) => return synced,
-                        other => other,
-                    }
-                }
+                Ok(response) if response.status == 200 => match sync_in_metrics(&response.body) {
+                    synced @ ProxySync::Synced(_) => return synced,
+                    other => other,
+                },
                 Ok(response) => ProxySync::Unknown(format!("{url} answers {}", response.status)),
                 // It serves its metrics only after it has read its Node.
                 Err(error) if error.kind == HttpErrorKind::Refused => {
@@ -173,7 +160,7 @@ impl KubeProxy {
     async fn add_log(found: ProxySync, access: &ApiAccess, pod: &Pod) -> ProxySync {
         let path = format!("{}/log?container={NAME}&limitBytes=262144", pod.path());
         match access.send_checked(HttpRequest::get(&path)).await {
-            Ok(log) => found.with_log(&log.body),
+            Ok(log) => sync_with_log(found, &log.body),
             Err(_) => found,
         }
     }
@@ -206,67 +193,65 @@ impl KubeProxy {
     }
 }
 
-impl ProxySync {
-    /// Judges kube-proxy's metrics, in Prometheus' text format.
-    pub fn from_metrics(metrics: &str) -> Self {
-        // Since 1.33 there is one sample for each address family, and none before the first sync.
-        let mut times = samples(metrics, LAST_SYNC).filter_map(|sample| {
-            let (_, value) = sample.rsplit_once(' ')?;
-            value.parse::<f64>().ok()
-        });
-        if !times.any(|time| time > 0.0) {
-            return Self::NotSynced("it has not written its rules".to_owned());
-        }
-        let server = samples(metrics, "rest_client_requests_total").find_map(|sample| {
-            let (_, rest) = sample.split_once("host=\"")?;
-            let (host, _) = rest.split_once('"')?;
-            host.parse().or_else(|_| format!("{host}:443").parse()).ok()
-        });
-        Self::Synced(server)
-    }
-
-    /// Adds what the start of the log shows to what the metrics have shown.
-    pub fn with_log(self, log: &str) -> Self {
-        let is_logged = |cache: &str| {
-            let mut lines = log.lines();
-            lines.any(|line| line.contains("Caches are synced") && line.contains(cache))
-        };
-        let has_received = is_logged("service config") && is_logged("endpoint");
-        // A log that was rotated lacks both the start and these lines.
-        let has_start = log.contains("Waiting for caches to sync");
-        let error = log.lines().rfind(|line| line.starts_with(['E', 'W']));
-        let explained = |why: &str| match error {
-            Some(line) => {
-                // The cause is at the end of the error, and only source locations follow it.
-                let line = line.split(" logger=").next().unwrap_or(line);
-                let skipped = line.chars().count().saturating_sub(MAX_QUOTE);
-                let quote: String = line.chars().skip(skipped).collect();
-                let cut = if skipped > 0 { "…" } else { "" };
-                Self::NotSynced(format!("{why}; it has logged: {cut}{quote}"))
-            }
-            None => Self::NotSynced(why.to_owned()),
-        };
-        let has_exited = error
-            .is_some_and(|line| line.starts_with("Error: ") || line.contains("\"command failed\""));
-        let lacks_node = log.contains("failed to list *v1.Node") || log.contains("retrieve node");
-        match self {
-            Self::NotSynced(why) => explained(&why),
-            Self::Unknown(_) if has_received => Self::Synced(None),
-            Self::Unknown(_) if has_exited => explained("it has exited"),
-            Self::Unknown(_) if has_start || lacks_node => {
-                explained("it has not received the Services")
-            }
-            other => other,
-        }
-    }
-}
-
 /// The labels and the value of each sample of a metric.
 fn samples<'a>(metrics: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     let rests = metrics
         .lines()
         .filter_map(move |line| line.strip_prefix(name));
     rests.filter(|rest| rest.starts_with([' ', '{']))
+}
+
+/// Judges kube-proxy's metrics, in Prometheus' text format.
+pub fn sync_in_metrics(metrics: &str) -> ProxySync {
+    // Since 1.33 there is one sample for each address family, and none before the first sync.
+    let mut times = samples(metrics, LAST_SYNC).filter_map(|sample| {
+        let (_, value) = sample.rsplit_once(' ')?;
+        value.parse::<f64>().ok()
+    });
+    if !times.any(|time| time > 0.0) {
+        return ProxySync::NotSynced("it has not written its rules".to_owned());
+    }
+    let server = samples(metrics, "rest_client_requests_total").find_map(|sample| {
+        let (_, rest) = sample.split_once("host=\"")?;
+        let (host, _) = rest.split_once('"')?;
+        host.parse().or_else(|_| format!("{host}:443").parse()).ok()
+    });
+    ProxySync::Synced(server)
+}
+
+/// Adds what the start of the log shows to what the metrics have shown.
+pub fn sync_with_log(sync: ProxySync, log: &str) -> ProxySync {
+    let is_logged = |cache: &str| {
+        let mut lines = log.lines();
+        lines.any(|line| line.contains("Caches are synced") && line.contains(cache))
+    };
+    let has_received = is_logged("service config") && is_logged("endpoint");
+    // A log that was rotated lacks both the start and these lines.
+    let has_start = log.contains("Waiting for caches to sync");
+    let error = log.lines().rfind(|line| line.starts_with(['E', 'W']));
+    let explained = |why: &str| match error {
+        Some(line) => {
+            // The cause is at the end of the error, and only source locations follow it.
+            let line = line.split(" logger=").next().unwrap_or(line);
+            let skipped = line.chars().count().saturating_sub(MAX_QUOTE);
+            let quote: String = line.chars().skip(skipped).collect();
+            let cut = if skipped > 0 { "…" } else { "" };
+            ProxySync::NotSynced(format!("{why}; it has logged: {cut}{quote}"))
+        }
+        None => ProxySync::NotSynced(why.to_owned()),
+    };
+    let has_exited = error
+        .is_some_and(|line| line.starts_with("Error: ") || line.contains("\"command failed\""));
+    let lacks_node = log.contains("failed to list *v1.Node") || log.contains("retrieve node");
+    match sync {
+        ProxySync::NotSynced(why) => explained(&why),
+        ProxySync::Unknown(_) if has_received => ProxySync::Synced(None),
+        ProxySync::Unknown(_) if has_exited => explained("it has exited"),
+        ProxySync::Unknown(_) if has_start || lacks_node => {
+            explained("it has not received the Services")
+        }
+        other => other,
+    }
 }
 
 #[cfg(test)]
@@ -281,13 +266,10 @@ mod tests {
         let server = Some("api.test:6443".parse().unwrap());
         for sample in [" 1.7e+09", "{ip_family=\"IPv4\"} 1.7e+09"] {
             let metrics = format!("{LAST_SYNC}{sample}\n{requests}");
-            assert_eq!(
-                ProxySync::from_metrics(&metrics),
-                ProxySync::Synced(server.clone())
-            );
+            assert_eq!(sync_in_metrics(&metrics), ProxySync::Synced(server.clone()));
         }
         for sample in [" 0", "_other 5"] {
-            let found = ProxySync::from_metrics(&format!("{LAST_SYNC}{sample}\n{requests}"));
+            let found = sync_in_metrics(&format!("{LAST_SYNC}{sample}\n{requests}"));
             assert!(matches!(found, ProxySync::NotSynced(_)), "{sample}");
         }
     }
@@ -299,13 +281,15 @@ mod tests {
         let new = "I1 \"Caches are synced\" controller=\"endpoint slice config\"\n\
                    I1 \"Caches are synced\" controller=\"service config\"";
         for log in [old, new] {
-            assert_eq!(unknown().with_log(log), ProxySync::Synced(None));
+            assert_eq!(sync_with_log(unknown(), log), ProxySync::Synced(None));
             let failing = ProxySync::NotSynced("no rules".to_owned());
-            assert_eq!(failing.clone().with_log(log), failing);
+            assert_eq!(sync_with_log(failing.clone(), log), failing);
         }
-        assert_eq!(unknown().with_log("I1 a later line"), unknown());
-        let stuck = unknown()
-            .with_log("I1 Waiting for caches to sync\nE1 Service Unavailable logger=\"x\"");
+        assert_eq!(sync_with_log(unknown(), "I1 a later line"), unknown());
+        let stuck = sync_with_log(
+            unknown(),
+            "I1 Waiting for caches to sync\nE1 Service Unavailable logger=\"x\"",
+        );
         let why = "it has not received the Services; it has logged: E1 Service Unavailable";
         assert_eq!(stuck, ProxySync::NotSynced(why.to_owned()));
     }
@@ -331,7 +315,7 @@ mod tests {
         #[test]
         fn no_text_panics_or_passes_for_proof(text in "(E|\\PC|\n){0,300}") {
             let _ = KubeProxy::metrics_address(&text);
-            let found = ProxySync::from_metrics(&text).with_log(&text);
+            let found = sync_with_log(sync_in_metrics(&text), &text);
             prop_assert!(matches!(found, ProxySync::NotSynced(_)));
         }
     }

@@ -27,24 +27,23 @@ mod scheduling;
 
 pub use access::{ApiAccess, Credentials};
 pub use bootstrap_token::BootstrapToken;
-pub use component::{ComponentHealth, component_health};
-pub use config_map::{config_map_entry, config_map_path};
-pub use dns::{ClusterDns, DnsDeployment};
+pub use component::component_health;
+pub use config_map::config_map_entry;
+pub use dns::cluster_dns;
 pub use error::ApiError;
 pub use health::{
     NotReady, accepts_credentials, ensure_ready, ensure_ready_with_retries, readiness, version,
 };
-pub use kube_proxy::{KubeProxy, ProxySync};
+pub use kube_proxy::{KubeProxy, sync_in_metrics, sync_with_log};
 pub use kubeadm_config::KubeadmConfigMap;
 pub use kubeconfig::Kubeconfig;
 pub use lease::Lease;
-pub use node_list::{ListedNode, list_nodes};
-pub use nodes::NodeState;
+pub use node_list::list_nodes;
+pub use nodes::node_state;
 pub use objects::{ProbeObject, StoredForm};
 pub use pages::Pages;
-pub use pod::Pod;
-pub use probes::{ProbeResult, kubernetes_service_addresses, reaches_kubelet, reads_secrets};
-pub use process::{EtcdFlags, ProcessIdentity, RunningApiserver};
-pub use removals::NodeRemoval;
+pub use probes::{kubernetes_service_addresses, reaches_kubelet, reads_secrets};
+pub use process::RunningApiserver;
+pub use removals::{read_removals, removal_beginning_now, store_removal};
 pub use repeat::with_quick_reads;
 pub use scheduling::{has_stopped_reporting, nodes_that_take, some_nodes_that_take};

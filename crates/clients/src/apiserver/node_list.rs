@@ -3,10 +3,8 @@
 //! They are requested as the table that `kubectl get nodes` prints. The objects themselves list
 //! every image, which makes them megabytes in a large cluster.
 
-use std::net::IpAddr;
-
 use etcdha_host::http::request::HttpRequest;
-use serde::{Deserialize, Serialize};
+use etcdha_model::kubernetes::ListedNode;
 use serde_json::Value;
 
 use super::access::ApiAccess;
@@ -18,19 +16,6 @@ pub(super) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
 /// Ten times what the largest supported cluster needs, so that a faulty server can't cause a loop.
 const MAX_PAGES: usize = 100;
-
-/// A Node in the list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ListedNode {
-    pub name: String,
-    /// Its first internal address.
-    pub address: Option<IpAddr>,
-    /// True if it is labelled as a control plane node.
-    pub is_control_plane: bool,
-    /// True if its kubelet reports it as ready.
-    pub is_ready: bool,
-}
 
 /// Returns all Nodes, ordered by name.
 pub async fn list_nodes(access: &ApiAccess) -> Result<Vec<ListedNode>, ApiError> {

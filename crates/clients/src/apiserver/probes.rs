@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use etcdha_host::http::request::HttpRequest;
-use serde::{Deserialize, Serialize};
+use etcdha_model::kubernetes::ProbeResult;
 
 use super::access::ApiAccess;
 use super::error::ApiError;
@@ -19,18 +19,6 @@ const SERVICE_SLICE: &str =
 
 /// Before Kubernetes 1.21, there is only this.
 const SERVICE_ENDPOINTS: &str = "/api/v1/namespaces/default/endpoints/kubernetes";
-
-/// What a probe has shown.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum ProbeResult {
-    /// It works.
-    Passed,
-    /// It does not work, for this reason.
-    Failed(String),
-    /// The probe has shown neither, for this reason.
-    Unknown(String),
-}
 
 /// Lets the apiserver read Secrets from etcd, without receiving their contents.
 pub async fn reads_secrets(access: &ApiAccess) -> ProbeResult {

@@ -1,11 +1,12 @@
 //! Finds the Nodes on which a pod may run, by their taints, labels and conditions. Free resources
 //! and the affinity between pods are not considered.
 
+use etcdha_model::kubernetes::NodeState;
 use serde_json::Value;
 
 use super::access::ApiAccess;
 use super::error::ApiError;
-use super::nodes::{NodeState, items};
+use super::nodes::{items, state_of};
 use super::pages::Pages;
 
 /// Returns the ready Nodes that take a pod with this `spec`; null stands for an ordinary pod. The
@@ -57,7 +58,7 @@ fn takes(node: &Value, spec: &Value) -> bool {
         items(&term["matchExpressions"]).all(|expression| meets(labels, expression))
             && items(&term["matchFields"]).all(|expression| meets(&fields, expression))
     };
-    NodeState::of(node) == NodeState::Ready
+    state_of(node) == NodeState::Ready
         && items(&node["spec"]["taints"]).all(is_tolerated)
         && selector.all(|(key, value)| labels[key] == *value)
         && (required.is_null() || items(&required["nodeSelectorTerms"]).any(is_met))

@@ -4,48 +4,15 @@
 //! range is listed in pages at one revision, and excluded prefixes are not listed at all.
 
 use etcd_client::GetOptions;
-use etcdha_model::{Revision, counted};
+use etcdha_model::Revision;
+use etcdha_model::etcd::{Changes, ClusterError};
 
 use super::connection::Connection;
-use super::error::ClusterError;
 
 /// The most keys in one response. The client library accepts 4 MiB (tonic's
 /// `DEFAULT_MAX_RECV_MESSAGE_SIZE`), and the longest names that Kubernetes allows give keys of
 /// about 700 bytes.
 const PAGE: i64 = 4_000;
-
-/// What happened to the keys of a range.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changes {
-    /// How many of the existing keys were written.
-    pub written: usize,
-    /// The first of them.
-    pub first: Option<String>,
-    /// How many keys were removed. One that was then recreated counts as both.
-    pub removed: usize,
-}
-
-impl Changes {
-    /// Returns true if nothing changed.
-    pub fn is_empty(&self) -> bool {
-        self.written == 0 && self.removed == 0
-    }
-}
-
-impl std::fmt::Display for Changes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let removed = counted(self.removed, "removal");
-        match (&self.first, self.written) {
-            (None, _) => return write!(f, "{removed}"),
-            (Some(first), 0..=1) => write!(f, "{first}")?,
-            (Some(first), written) => write!(f, "{first} and {} more", written - 1)?,
-        }
-        match self.removed {
-            0 => Ok(()),
-            _ => write!(f, ", and {removed}"),
-        }
-    }
-}
 
 /// A half-open range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use etcdha_host::Hosts;
 use etcdha_host::dial::{Reading, Stream, dial_tls, dial_with};
+use etcdha_model::etcd::{ClusterError, NO_CLIENT_CERTIFICATE, TLS_ALERT};
 use etcdha_model::{ClientUrl, EtcdUrl, Host, Scheme};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -22,8 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::BoxError;
 
 use super::access::ClusterAccess;
-use super::error::{ClusterError, NO_CLIENT_CERTIFICATE, innermost};
-use super::rejection::TLS_ALERT;
+use super::connection::innermost;
 
 /// The HTTP/2 flow control window. With the default of 64 KiB, a snapshot stream would keep waiting
 /// for window updates.

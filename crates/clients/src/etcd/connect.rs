@@ -5,14 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use etcdha_model::etcd::{ClusterError, MemberInfo};
 use etcdha_model::{ClientUrl, ClusterId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::access::ClusterAccess;
 use super::connection::Connection;
-use super::error::ClusterError;
-use super::member_list::MemberInfo;
 
 /// How long to wait for the other endpoints once one has answered. Members are milliseconds apart,
 /// or etcd would not work.

@@ -1,6 +1,5 @@
 //! A connection to one member, and the calls that query it.
 
-use super::rejection::Rejection;
 use std::error::Error;
 use std::future::Future;
 use std::sync::Arc;
@@ -8,13 +7,12 @@ use std::time::Duration;
 
 use etcd_client::Client;
 use etcdha_host::dial::Reading;
+use etcdha_model::etcd::{ClusterError, MemberInfo, MemberStatus, Rejection, UNKNOWN_TOKEN};
 use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
-use serde::{Deserialize, Serialize};
 
 use super::access::ClusterAccess;
 use super::channel::{AuthChannel, connect, tls_alert};
-use super::error::{ClusterError, innermost};
-use super::member_list::{self, MemberInfo};
+use super::member_list;
 use super::token::{Token, token};
 
 /// How long a learner may take to know a token issued by another member. It learns of commits with
@@ -23,9 +21,6 @@ const TOKEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The interval between checks whether it knows the token.
 const TOKEN_INTERVAL: Duration = Duration::from_millis(50);
-
-/// A member's error for an unknown token (`api/v3rpc/rpctypes/error.go`).
-pub(super) const UNKNOWN_TOKEN: &str = "invalid auth token";
 
 /// A live connection to one endpoint.
 #[derive(Clone)]
@@ -39,37 +34,6 @@ pub struct Connection {
     no_token: Option<String>,
     /// The settings that it was opened with.
     access: Arc<ClusterAccess>,
-}
-
-/// What a member says about itself: `etcdctl endpoint status`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct MemberStatus {
-    /// The cluster it belongs to.
-    pub cluster_id: ClusterId,
-    /// The member that answered.
-    pub member_id: MemberId,
-    /// Its release, such as `3.5.16`.
-    pub version: String,
-    /// Size of the database file in bytes.
-    pub db_size: u64,
-    /// Bytes of it that are in use.
-    pub db_in_use: u64,
-    /// The leader it follows; none while there is no leader.
-    pub leader: Option<MemberId>,
-    /// True for a learner.
-    pub is_learner: bool,
-    /// Last raft index it knows of.
-    pub raft_index: u64,
-    /// Last raft index it applied.
-    pub applied_index: u64,
-    pub raft_term: u64,
-    /// Revision of its key space.
-    pub revision: Revision,
-    /// Errors it reports, such as `NOSPACE` or `CORRUPT`.
-    pub errors: Vec<String>,
-    /// The release that an enabled downgrade leads to, such as `3.5.0`; reported from 3.6 on.
-    pub downgrade: Option<String>,
 }
 
 impl Connection {
@@ -95,7 +59,7 @@ impl Connection {
                 return Err(ClusterError::Call {
                     endpoint: endpoint.clone(),
                     call: "Authenticate",
-                    code: status.code(),
+                    is_transient: is_transient(&status),
                     message: failure_message(&status, endpoint, access).await,
                 });
             }
@@ -198,7 +162,7 @@ impl Connection {
             other => ClusterError::Call {
                 endpoint,
                 call,
-                code: tonic::Code::Unknown,
+                is_transient: false,
                 message: innermost(&other),
             },
         }
@@ -214,7 +178,7 @@ impl Connection {
         ClusterError::Call {
             endpoint: self.endpoint.clone(),
             call,
-            code: status.code(),
+            is_transient: is_transient(&status),
             message: explained(message, self.no_token.as_deref()),
         }
     }
@@ -295,7 +259,7 @@ impl Connection {
         let members = answer
             .members()
             .iter()
-            .map(MemberInfo::from_listed)
+            .map(member_list::member_info)
             .collect();
         Ok((cluster_id, members))
     }
@@ -357,6 +321,24 @@ async fn failure_message(
 fn status_message(status: &tonic::Status) -> String {
     let text = status.message().trim_start_matches("etcdserver: ");
     text.to_owned()
+}
+
+/// The innermost text of an error: `tonic` hides the reason of a failed connection under
+/// `transport error`.
+pub(super) fn innermost(error: &dyn Error) -> String {
+    let mut current = error;
+    while let Some(source) = current.source() {
+        current = source;
+    }
+    current.to_string()
+}
+
+/// Returns true if the status says that the same call may succeed later.
+fn is_transient(status: &tonic::Status) -> bool {
+    matches!(
+        status.code(),
+        tonic::Code::Unavailable | tonic::Code::DeadlineExceeded
+    )
 }
 
 #[cfg(test)]

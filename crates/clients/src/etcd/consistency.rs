@@ -3,35 +3,13 @@
 
 use std::time::Duration;
 
+use etcdha_model::etcd::{ClusterError, Consistency};
 use etcdha_model::{ClientUrl, Revision};
 use tokio::task::JoinSet;
 
 use super::access::ClusterAccess;
 use super::connection::Connection;
-use super::error::ClusterError;
 use super::hash_kv::is_compacted;
-
-/// The outcome of a comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Consistency {
-    /// The revision that was compared.
-    pub revision: Revision,
-    /// The hash that every member returned.
-    pub hash: u32,
-    /// How many members were compared.
-    pub members: usize,
-}
-
-impl std::fmt::Display for Consistency {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "HashKV {} equal at revision {}",
-            self.hash, self.revision
-        )
-    }
-}
 
 /// Hashes are only comparable at the same compaction revision, and a member may compact between two
 /// responses. The comparison is then retried.

@@ -9,9 +9,9 @@
 use std::time::Duration;
 
 use etcdha_model::Revision;
+use etcdha_model::etcd::ClusterError;
 
 use super::connection::Connection;
-use super::error::ClusterError;
 
 const CALL: &str = "HashKV";
 

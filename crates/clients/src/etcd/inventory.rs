@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use etcd_client::{GetOptions, LeaseStatus};
 use etcdha_model::Revision;
+use etcdha_model::etcd::ClusterError;
 
 use super::connection::Connection;
-use super::error::ClusterError;
 
 /// A key at a revision. Its value may be a Secret.
 #[derive(Clone, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Reads and writes single keys: those that a kube-apiserver stored, and etcdha's own probe key.
 
+use etcdha_model::etcd::ClusterError;
+
 use super::connection::Connection;
-use super::error::ClusterError;
 
 impl Connection {
     /// Reads a key's value linearizably (`etcdctl get`); `None` if it does not exist.

@@ -7,12 +7,11 @@ use std::time::Duration;
 use etcd_client::{
     AlarmAction, AlarmOptions, AlarmType, CompactionOptions, DowngradeOptions, GetOptions,
 };
+use etcdha_model::etcd::{ClusterError, NOSPACE};
 use etcdha_model::{EtcdVersion, MemberId, Revision};
 
 use super::connection::Connection;
-use super::error::ClusterError;
 use super::hash_kv::{MIN_BYTES_PER_SECOND, is_compacted};
-use super::view::NOSPACE;
 
 /// A key that etcdha never writes.
 const ABSENT_KEY: &str = "/etcdha/absent";

@@ -6,13 +6,12 @@
 use std::time::Duration;
 
 use etcd_client::MemberAddOptions;
+use etcdha_model::etcd::{ClusterError, MemberInfo};
 use etcdha_model::{ClusterId, MemberId, PeerUrl};
 
 use super::access::ClusterAccess;
 use super::connect::{checked_member_list, connect_all};
 use super::connection::Connection;
-use super::error::ClusterError;
-use super::member_list::MemberInfo;
 
 /// The server's text while a learner may not vote yet (etcd's `api/v3rpc/rpctypes/error.go`).
 pub const LEARNER_NOT_READY: &str =

@@ -4,62 +4,13 @@
 //! three-field messages written out. Field numbers: etcd's `api/etcdserverpb/rpc.proto`,
 //! `MemberListRequest`, `MemberListResponse`, `Member`, `ResponseHeader`.
 
-use etcdha_model::{ClientUrl, ClusterId, MemberId, PeerUrl};
-use serde::{Deserialize, Serialize};
+use etcdha_model::etcd::MemberInfo;
+use etcdha_model::{ClusterId, MemberId};
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Status};
 
 use super::channel::AuthChannel;
-
-/// A member as the cluster lists it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct MemberInfo {
-    pub id: MemberId,
-    /// Its name; empty until it has started once.
-    pub name: String,
-    /// Where other members reach it.
-    pub peer_urls: Vec<PeerUrl>,
-    /// Where clients reach it; empty until it has started once.
-    pub client_urls: Vec<ClientUrl>,
-    /// True for a learner.
-    pub is_learner: bool,
-}
-
-impl MemberInfo {
-    pub(super) fn from_listed(member: &etcd_client::Member) -> Self {
-        Self {
-            id: MemberId(member.id()),
-            name: member.name().to_owned(),
-            peer_urls: member
-                .peer_urls()
-                .iter()
-                .filter_map(|url| url.parse().ok())
-                .collect(),
-            client_urls: member
-                .client_urls()
-                .iter()
-                .filter_map(|url| url.parse().ok())
-                .collect(),
-            is_learner: member.is_learner(),
-        }
-    }
-
-    /// True once the member has started and published its name.
-    pub fn has_started(&self) -> bool {
-        !self.name.is_empty()
-    }
-
-    /// The name, or the hex id while there is none (as `kubeadm` writes it).
-    pub fn display_name(&self) -> String {
-        if self.has_started() {
-            self.name.clone()
-        } else {
-            self.id.to_string()
-        }
-    }
-}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct ListRequest {
@@ -134,6 +85,24 @@ fn read_member(member: ListedMember) -> Option<MemberInfo> {
             .collect(),
         is_learner: member.is_learner,
     })
+}
+
+pub(super) fn member_info(member: &etcd_client::Member) -> MemberInfo {
+    MemberInfo {
+        id: MemberId(member.id()),
+        name: member.name().to_owned(),
+        peer_urls: member
+            .peer_urls()
+            .iter()
+            .filter_map(|url| url.parse().ok())
+            .collect(),
+        client_urls: member
+            .client_urls()
+            .iter()
+            .filter_map(|url| url.parse().ok())
+            .collect(),
+        is_learner: member.is_learner(),
+    }
 }
 
 #[cfg(test)]

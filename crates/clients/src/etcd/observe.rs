@@ -6,20 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use etcdha_model::etcd::{Alarm, ClusterError, ClusterView, MemberInfo, MemberView, OtherCluster};
 use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::access::ClusterAccess;
-use super::agreement;
-use super::error::ClusterError;
-use super::member_list::MemberInfo;
 use super::queries::{
     ConnectionCache, TaskResult, linearizable_view, local_view, query_advertised, query_member,
     unreachable_member,
 };
-use super::split::{self, OtherCluster};
-use super::view::{Alarm, ClusterView, MemberView};
+use etcdha_model::etcd::{compare_member_lists, most_credible, real_cluster};
 
 /// The minimum timeout for listing alarms, which comes last and uses a member that just answered.
 const ALARM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,7 +42,7 @@ pub async fn observe(access: &ClusterAccess) -> Result<ClusterView, ClusterError
 
 fn of_one_cluster(view: ClusterView, access: &ClusterAccess) -> Result<ClusterView, ClusterError> {
     if view.foreign().next().is_some() {
-        return Err(view.several_clusters(access));
+        return Err(view.several_clusters(&access.endpoints));
     }
     Ok(view)
 }
@@ -293,7 +290,7 @@ impl<'a> Observer<'a> {
     /// Builds the view of the real cluster among those that answered.
     async fn finish(mut self, restored: Option<ClusterId>) -> Result<ClusterView, ClusterError> {
         let mut others = self.clusters();
-        let cluster = split::real_cluster(&others, restored);
+        let cluster = real_cluster(&others, restored);
         let listed = cluster.and_then(|cluster| Some((cluster, self.lists.remove(&cluster)?)));
         let Some((cluster_id, listed)) = listed else {
             let errors = self.errors.into_values().collect();
@@ -312,7 +309,7 @@ impl<'a> Observer<'a> {
             .iter()
             .filter(|(cluster, member)| *cluster == cluster_id && !has_own_cluster(&member.info));
         let answers: Vec<_> = answers.map(|(_, member)| member).collect();
-        let credible = agreement::most_credible(&answers).filter(|_| listed.is_linearizable);
+        let credible = most_credible(&answers).filter(|_| listed.is_linearizable);
         let mut members = Vec::new();
         for info in credible.map_or(listed.members, <[_]>::to_vec) {
             members.push(if has_own_cluster(&info) {
@@ -321,7 +318,7 @@ impl<'a> Observer<'a> {
                 self.answer_of(cluster_id, info)
             });
         }
-        agreement::compare(&mut members);
+        compare_member_lists(&mut members);
         others.extend(same_id_clusters);
         members.sort_by_key(|member| (!member.info.has_started(), member.info.name.clone()));
         let has_quorum = listed.is_linearizable;

@@ -6,17 +6,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use etcdha_model::etcd::{ClusterError, Evidence, MemberInfo, MemberView};
 use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::access::ClusterAccess;
-use super::agreement::Evidence;
 use super::connection::Connection;
-use super::error::ClusterError;
-use super::member_list::MemberInfo;
-use super::view::MemberView;
 
 /// The result of one task.
 pub(super) enum TaskResult {

@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use etcd_client::SnapshotStreaming;
+use etcdha_model::etcd::ClusterError;
 
 use super::connection::Connection;
-use super::error::ClusterError;
 
 const CALL: &str = "Snapshot";
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use etcdha_host::dial::Reading;
 use etcdha_model::ClientUrl;
+use etcdha_model::etcd::NO_TOKEN_PREFIX;
 use tokio::task::JoinSet;
 use tonic::client::Grpc;
 use tonic::codegen::http::HeaderValue;
@@ -24,9 +25,6 @@ const NOT_ENABLED: &str = "authentication is not enabled";
 
 /// A learner's error when it is asked for a token.
 const LEARNER: &str = "not supported for learner";
-
-/// The prefix of our own error when there is no token.
-pub(super) const NO_TOKEN_PREFIX: &str = "no token for the user";
 
 /// Requesting a token may take a call's timeout divided by this. It needs a quorum and hangs
 /// without one, and the calls that need no token are still worth making then.

@@ -2,19 +2,10 @@
 
 use etcdha_host::http::request::{HttpTls, get};
 use etcdha_model::ClientUrl;
-use serde::{Deserialize, Serialize};
+use etcdha_model::etcd::V2Contents;
+use serde::Deserialize;
 
 use super::access::ClusterAccess;
-
-/// What the v2 API of a cluster shows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum V2Contents {
-    /// These top-level keys, at least one. Names that begin with `_` are never listed.
-    Keys(Vec<String>),
-    /// Nothing, because it has a password of its own.
-    Protected,
-}
 
 #[derive(Deserialize)]
 struct Listing {

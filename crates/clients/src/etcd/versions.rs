@@ -2,10 +2,10 @@
 
 use etcdha_host::http::request::{HttpTls, get};
 use etcdha_model::EtcdVersion;
+use etcdha_model::etcd::MemberInfo;
 use serde_json::Value;
 
 use super::access::ClusterAccess;
-use super::member_list::MemberInfo;
 
 /// The minor releases that a member works with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use std::future::ready;
 
 use etcd_client::GetOptions;
 use etcdha_model::Revision;
+use etcdha_model::etcd::ClusterError;
 use http_body_util::{BodyExt as _, Full};
 use prost::Message as _;
 use tonic::body::Body;
@@ -20,7 +21,6 @@ use tower::ServiceExt as _;
 
 use super::channel::AuthChannel;
 use super::connection::Connection;
-use super::error::ClusterError;
 use super::hash_kv::is_compacted;
 use super::watch_stream::{Decoder, Watched};
 

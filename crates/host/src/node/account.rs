@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use etcdha_model::host::Account;
+
 use super::Node;
 use crate::files::FileError;
 
@@ -11,15 +13,6 @@ const PASSWD: &str = "/etc/passwd";
 
 /// A host's group database.
 const GROUP: &str = "/etc/group";
-
-/// The numeric IDs of an account.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Account {
-    /// The user.
-    pub uid: u32,
-    /// Its login group.
-    pub gid: u32,
-}
 
 impl Node {
     /// Looks up an account by name or UID; `None` if the host has no such account.

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use etcdha_formats::datadir::WalIdentity;
 pub use etcdha_formats::datadir::wal::ClientWrites;
 use etcdha_formats::datadir::wal::{SEGMENT_NAME, client_writes, log_end};
+use etcdha_model::host::{DataDirState, HOST_STATE};
 use etcdha_model::{ClusterId, MemberId, NodeName};
 
 use crate::files::{self, FileError};
@@ -16,37 +17,11 @@ use crate::{Host, HostPath, space, stat};
 /// The backup directory within a host's state directory.
 const HOST_BACKUPS: &str = "/var/lib/etcdha/backups";
 
-/// A host's state directory. Runs on the host keep their receipts there, and runs over ssh put
-/// copies there.
-pub const HOST_STATE: &str = "/var/lib/etcdha";
-
 /// A host with its name in the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub name: NodeName,
     pub host: Host,
-}
-
-/// What a data directory holds.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DataDirState {
-    /// The directory is missing or empty. `lost+found` and data that etcdha has set aside don't
-    /// count.
-    Empty,
-    /// A member's data, with the ids its WAL states.
-    Member {
-        member_id: MemberId,
-        cluster_id: ClusterId,
-    },
-    /// Something else; the names that were found.
-    Occupied(Vec<String>),
-}
-
-impl DataDirState {
-    /// True if a member has begun to create its directory, but has written no log entry yet.
-    pub fn is_member_without_log(&self) -> bool {
-        matches!(self, Self::Occupied(names) if *names == ["member"])
-    }
 }
 
 /// Returns the name of a replaced file's backup, given the SHA-256 of its contents.

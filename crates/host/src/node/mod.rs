@@ -11,12 +11,10 @@ mod service;
 mod user_path;
 mod v2_keys;
 
-pub use account::{Account, find_account};
+pub use account::find_account;
 pub use database::{find_damage, members_in};
 pub use host_file::HostFile;
-pub use managed::{
-    ClientWrites, DataDirState, HOST_STATE, Node, backup_name, read_client_writes, receipts_on,
-};
+pub use managed::{ClientWrites, Node, backup_name, read_client_writes, receipts_on};
 pub use service::{
     FoundService, PlannedFiles, find_service, service_among, service_file, services_named,
     specifiers,

@@ -6,25 +6,16 @@
 use std::net::IpAddr;
 use std::time::SystemTime;
 
+use etcdha_model::host::Reason;
 use etcdha_model::without_credentials;
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 /// Most characters that are quoted.
 pub const MAX_QUOTE_CHARS: usize = 400;
 
 /// Most lines that are quoted if none is known to be the reason.
 const LAST_LINES: usize = 5;
-
-/// What a program logged about its failure.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Reason {
-    /// The message, in one line.
-    pub text: String,
-    /// True if the program exited with it.
-    pub is_fatal: bool,
-}
 
 #[derive(Deserialize)]
 struct JsonLine {

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use etcdha_model::RemoteKey;
+use etcdha_model::{RemoteKey, SecretBytes};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -12,7 +12,7 @@ use super::keys::{self, KeyStore};
 use super::wire::{Payload, encode};
 use crate::access::Reader;
 use crate::files::{self, FileError, failed};
-use crate::pairs::{self, Pair, SecretBytes};
+use crate::pairs::{self, Pair};
 use crate::walk::{self, WalkedFile};
 use crate::{
     Host, bulk, data_search, kernel, named_paths, probe, processes, program, records, space,

@@ -1,11 +1,11 @@
 //! Remote files behave exactly like local ones.
 
-use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
-use std::thread;
+use std::{fs, thread};
 
+use etcdha_model::SecretBytes;
 use rustls::SignatureScheme;
 use rustls::sign::SigningKey;
 
@@ -14,7 +14,7 @@ use crate::access::Reader;
 use crate::client_key::KeyFile;
 use crate::files::{self, FileError};
 use crate::lock::{LockError, RunLock};
-use crate::pairs::{self, Pair, SecretBytes};
+use crate::pairs::{self, Pair};
 use crate::{Host, HostPath, processes, space, staged_dir, stat, walk};
 
 /// Connects to an agent that runs in this process.

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use etcdha_model::host::{Account, Finding};
 use etcdha_model::{Endpoint, KubernetesVersion, MemberSpec, NodeName};
 
 use super::Resolved;
 use crate::Fact;
-use crate::host_check::Finding;
-use crate::joining::Account;
 
 /// The facts about the hosts that join or leave.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +69,7 @@ pub struct EtcdHost {
     pub has_binary: bool,
     pub has_systemd: bool,
     /// The steps that supply what it lacks. The other fields count on them.
-    pub preparations: Vec<etcdha_plan::Action>,
+    pub preparations: Vec<etcdha_steps::Action>,
 }
 
 /// The hosts on which a cluster is to be created.

@@ -8,10 +8,10 @@ mod resolved;
 use std::fmt;
 use std::net::SocketAddr;
 
-use etcdha_clients::apiserver::{ListedNode, NodeRemoval};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeadmApi};
+use etcdha_model::kubernetes::{ListedNode, NodeRemoval};
 use etcdha_model::{Endpoint, MemberSpec, NodeName, Role};
-use etcdha_plan::{ApiClient, KUBELET_CONF, KubeProxyEdit, Plan};
+use etcdha_steps::{ApiClient, KUBELET_CONF, KubeProxyEdit, Plan};
 use jiff::Timestamp;
 use serde_json::Value;
 

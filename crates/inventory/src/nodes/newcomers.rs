@@ -9,7 +9,7 @@ use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
 use etcdha_manifest::kubeadm::{JoiningNode, KubeletConfiguration};
 use etcdha_model::systemd::Service;
 use etcdha_model::{MemberSpec, NodeName};
-use etcdha_plan::{Step, UpdateKubeadmConfig, WriteFile};
+use etcdha_steps::{Step, UpdateKubeadmConfig, WriteFile};
 use serde_json::Value;
 
 use super::{KubeletFacts, NodeFacts};

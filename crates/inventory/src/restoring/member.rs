@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use etcdha_formats::snapshot::restore::SnapshotSummary;
 use etcdha_model::MemberId;
-use etcdha_plan::{EmptyDir, OwnerIds};
+use etcdha_steps::{EmptyDir, OwnerIds};
 
 /// The facts from which the data directory of one member is planned.
 #[derive(Clone, Debug)]

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 pub use backup::{BackupDetails, SnapshotOrigin};
-use etcdha_clients::etcd::Rejection;
 use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_formats::snapshot::{HashKv, ValueGroup};
 use etcdha_manifest::encryption_config::EncryptionConfig;
+use etcdha_model::etcd::Rejection;
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revision};
-use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
+use etcdha_steps::{ApiserverTarget, OwnerIds, RestoreMark};
 pub use member::{Digest, MemberTarget, ObservedDir, ObservedSnapshot, Occupancy};
 
 use crate::apiserver_manifest::FoundManifest;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::{Alarm, ClusterView, NOSPACE};
+use etcdha_model::etcd::{Alarm, ClusterView, NOSPACE};
 use etcdha_model::{Refusal, RefusalId};
-use etcdha_plan::{Action, Disarm, Plan, Step, Target};
+use etcdha_steps::{Action, Disarm, Plan, Step, Target};
 
 use crate::guards::health::{alarm_fix, no_quorum};
 use crate::guards::known::{require_cluster, require_present};

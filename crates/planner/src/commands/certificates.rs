@@ -3,7 +3,7 @@
 use etcdha_inventory::{Expiry, Inventory};
 use etcdha_model::{NodeName, Refusal, RefusalId};
 use etcdha_pki::check::WARN_DAYS;
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use super::cert_lifetime::{Renewal, renew, rotate};
 use super::{issue, planning, try_restarts};

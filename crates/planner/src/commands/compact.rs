@@ -2,7 +2,7 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_model::{Refusal, RefusalId, Revision, advice};
-use etcdha_plan::{Action, Compact, Plan, Step, Target};
+use etcdha_steps::{Action, Compact, Plan, Step, Target};
 
 use crate::guards::health::require_quorum;
 use crate::guards::known::{require_cluster, require_present};

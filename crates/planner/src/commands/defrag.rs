@@ -1,10 +1,10 @@
 //! `defrag`: gives the free pages of the databases back, and ends the alarm NOSPACE.
 
-use etcdha_inventory::etcd::{MemberStatus, NOSPACE};
+use etcdha_model::etcd::{MemberStatus, NOSPACE};
 use etcdha_model::{
     KILLED_WHILE_DEFRAGMENTING, NodeName, Refusal, RefusalId, advice, bytes, counted,
 };
-use etcdha_plan::{Action, Compact, Defragment, Disarm, Plan, Target};
+use etcdha_steps::{Action, Compact, Defragment, Disarm, Plan, Target};
 
 use crate::request::{Compaction, Request, WorkflowRequest};
 use crate::rolling::{Member, Rolling, RollingCluster};

@@ -29,14 +29,14 @@ pub(crate) mod tests;
 pub mod topology;
 pub mod update;
 
-use crate::guards::releases::ensure_same_release_starts;
 use etcdha_inventory::{Inventory, Part};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{EtcdVersion, NodeName, Refusal};
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use crate::guards::known::{not_collected, require_cluster};
 use crate::guards::next_start::ensure_restart_keeps_members;
+use crate::guards::releases::ensure_same_release_starts;
 use crate::request::{AddRequest, CertificateRequest, RemoveRequest};
 use crate::rolling::{RollingCluster, Surroundings, ensure_one_manifest};
 use crate::simulator::predict;

@@ -1,9 +1,9 @@
 //! One case for each guard of the commands that no other test reaches.
 
 use etcdha_examples::{POD, inventory, name, spec_of, view};
-use etcdha_inventory::etcd::{Alarm, ClusterView};
 use etcdha_inventory::{Access, Fact, Inventory};
 use etcdha_model::MemberId;
+use etcdha_model::etcd::{Alarm, ClusterView};
 
 use crate::{Options, PromoteRequest, ReleaseRequest, Request};
 

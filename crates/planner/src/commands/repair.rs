@@ -12,7 +12,7 @@ use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile};
 use etcdha_inventory::programs::{BACKUP_JOB, KUBELET, Service, ServiceRole, ServiceState};
 use etcdha_inventory::{HostFacts, Inventory, MANIFEST_DIR, Part};
 use etcdha_model::{ApiserverUrl, ClusterSpec, NodeName, Refusal, advice, some_of};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, BootstrapKubelet, ChownFiles, CopyFromMaster, KUBELET_CONF, Plan, RemoveFile,
     RestartProgram, ResumeProgram, ReviveService, Starter, Step, WaitComponent,
 };

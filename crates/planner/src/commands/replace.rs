@@ -2,9 +2,9 @@
 //!
 //! Invariant: the cluster never tolerates fewer failures than when the command began.
 
-use etcdha_inventory::etcd::{ClusterView, EntryFlaw, MemberView, Quorum};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{Inventory, PendingRemovals};
+use etcdha_model::etcd::{ClusterView, EntryFlaw, MemberView, Quorum};
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, RefusalId, advice};
 
 use super::add::check_can_join;

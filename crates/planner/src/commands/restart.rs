@@ -12,7 +12,7 @@ use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_model::{
     ClusterSpec, EtcdVersion, NodeName, Refusal, RefusalId, advice, bytes, counted, without_secret,
 };
-use etcdha_plan::{Action, Plan, Receipt, Target, UpdateKubeadmConfig};
+use etcdha_steps::{Action, Plan, Receipt, Target, UpdateKubeadmConfig};
 
 use crate::request::{Request, WorkflowRequest};
 use crate::rolling::{Member, MemberEdit, MemberHost, Rolling, RollingCluster};

@@ -4,12 +4,12 @@
 //! missing here. They restart members by the same calls as `member restart`.
 
 use etcdha_examples::{add_apiservers, inventory, name, spec_of, view, with_nodes};
-use etcdha_inventory::etcd::{Alarm, ClusterView};
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::{Fact, Inventory, KubernetesView, MemberConfig, read_pod};
+use etcdha_model::etcd::{Alarm, ClusterView};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, EtcdVersion, ExtraArg, MemberId, Refusal, RefusalId};
-use etcdha_plan::{Action, Plan};
+use etcdha_steps::{Action, Plan};
 
 use super::add::tests::fixtures;
 use super::enable_tls::tests::{POD, enable_tls};

@@ -1,20 +1,20 @@
 //! Plans `member move-leader` and `member promote`.
 
-use crate::guards::agreement::{ensure_lists_agree, flaw_refusal};
-use crate::request::{Request, WorkflowRequest};
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::{ClusterView, EntryFlaw, MemberView, MembershipChange};
 use etcdha_inventory::matching::{MatchBy, is_listed_as};
+use etcdha_model::etcd::{ClusterView, EntryFlaw, MemberView, MembershipChange};
 use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, advice};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, JoinTarget, MoveLeader, Plan, Promote, Step, Target, VerifyMembers, WaitCaughtUp,
 };
 
+use crate::guards::agreement::{ensure_lists_agree, flaw_refusal};
 use crate::guards::health::require_quorum;
 use crate::guards::known::require_cluster;
 use crate::guards::next_start::ensure_no_lint_errors;
 use crate::kubeadm_config::update_endpoints;
 use crate::leadership::{successor, voters, working_voters};
+use crate::request::{Request, WorkflowRequest};
 use crate::{Options, PromoteRequest};
 
 /// Finds a listed member by its node's name in the cluster file (through the peer URL), or by its

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::MatchBy;
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, counted};
 
 use crate::Request;

@@ -4,10 +4,10 @@
 use etcdha_examples::{
     POD, add_apiservers, inventory, name, run_as_service, setup_of, spec_of, view, with_nodes,
 };
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{ExtraArg, NodeName, Refusal, RefusalId};
-use etcdha_plan::{Action, Plan, UpdateKubeadmConfig};
+use etcdha_steps::{Action, Plan, UpdateKubeadmConfig};
 
 use crate::simulator::predict;
 use crate::{Options, Request};

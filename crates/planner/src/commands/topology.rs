@@ -6,10 +6,10 @@
 //! that work.
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::matching::MatchBy;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, Refusal, Topology, counted};
-use etcdha_plan::{Action, Plan, Step};
+use etcdha_steps::{Action, Plan, Step};
 
 use super::{add, repoint};
 use crate::Planning;
@@ -104,7 +104,7 @@ fn headline(spec: &ClusterSpec, add: &Plan, repoint: &Plan) -> String {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::{Target, VerifyMembers};
+    use etcdha_steps::{Target, VerifyMembers};
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! Says which programs of a node have to be started or restarted, and whether that is safe.
 
-use etcdha_inventory::kubernetes::ComponentHealth;
 use etcdha_inventory::pods::{Manifest, Process};
 use etcdha_inventory::programs::{RunningComponent, Service, ServiceRole};
 use etcdha_inventory::{HostFacts, Inventory};
 use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_model::kubernetes::ComponentHealth;
 use etcdha_model::{Fix, Refusal, RefusalId, Role, advice};
 
 use super::TriedNode;

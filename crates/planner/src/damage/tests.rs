@@ -8,7 +8,7 @@ use etcdha_inventory::programs::{
 use etcdha_inventory::{Access, Fact, Inventory, Runs, Trouble, UnfinishedRun};
 use etcdha_manifest::lint::{Severity, all_rules};
 use etcdha_model::{ClusterId, MemberId, RefusalId};
-use etcdha_plan::{Action, Plan};
+use etcdha_steps::{Action, Plan};
 
 use super::files::{Remedy, damaged_files};
 use crate::Options;

@@ -1,6 +1,6 @@
 //! Finds where the members disagree about who belongs and who votes, and says how to end that.
 
-use etcdha_inventory::etcd::{ClusterView, EntryFlaw, MemberView};
+use etcdha_model::etcd::{ClusterView, EntryFlaw, MemberView};
 use etcdha_model::{ClusterSpec, NodeName};
 
 use super::release_notes::change_of_release;

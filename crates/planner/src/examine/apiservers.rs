@@ -1,13 +1,13 @@
 //! Judges which etcd each apiserver uses, whether it is ready, and who holds the leases.
 
-use crate::request::Query;
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::{ApiserverRow, Inventory, LeaseRow, Part};
 use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, advice};
 
 use super::second_cluster::Stray;
 use crate::findings::{Danger, Finding, FindingId};
+use crate::request::Query;
 
 /// The status of all apiservers.
 #[derive(Clone, Debug, PartialEq)]

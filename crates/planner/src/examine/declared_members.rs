@@ -1,8 +1,8 @@
 //! Compares the members in the cluster file with those that the cluster lists: which are missing on
 //! either side, and which belong to another cluster. Pure.
 
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::matching::is_listed_as;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, Fix, MemberSpec, Revision, advice};
 
 use super::second_cluster::Stray;

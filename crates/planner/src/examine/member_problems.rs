@@ -1,7 +1,7 @@
 //! Finds what is wrong with the members, from what they answer. Pure.
 
-use etcdha_inventory::etcd::{ClusterView, MemberView, NOSPACE};
 use etcdha_model::counted;
+use etcdha_model::etcd::{ClusterView, MemberView, NOSPACE};
 use etcdha_pki::check::WARN_DAYS;
 
 use super::declared_members::OtherMembers;

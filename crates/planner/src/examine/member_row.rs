@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use etcdha_inventory::etcd::{MemberView, Rejection};
-use etcdha_inventory::kubernetes::NodeState;
+use etcdha_model::etcd::{MemberView, Rejection};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{MemberId, NodeName};
 
 use super::remarks::Remark;

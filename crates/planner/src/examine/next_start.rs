@@ -1,9 +1,9 @@
 //! Finds the members whose next start would split the cluster, or lose their data.
 
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Fact, KubernetesView, MemberConfig};
 use etcdha_manifest::bootstrap::Bootstrap;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, MemberSpec};
 
 use crate::Request;

@@ -1,7 +1,7 @@
 //! What an operator should know about the releases that a cluster runs. Pure.
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::ClusterView;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, EtcdVersion, FaultScope, MemberSpec};
 
 use crate::findings::{Danger, Finding, FindingId, Fix};

@@ -1,10 +1,10 @@
 //! Adds to `status` what etcd doesn't know about its members: which are leaving or undeclared, and
 //! the state of their Nodes. Pure.
 
-use etcdha_inventory::etcd::{ClusterView, MemberView};
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Fact, KubernetesView};
+use etcdha_model::etcd::{ClusterView, MemberView};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{ClusterSpec, MemberId, Role};
 
 use super::status::ClusterStatus;

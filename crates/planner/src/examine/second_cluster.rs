@@ -1,14 +1,13 @@
 //! Hosts of this cluster that run a second one, and the command that ends it. Pure.
 
-use crate::request::{Query, WorkflowRequest};
 use etcdha_inventory::PendingRemovals;
-use etcdha_inventory::etcd::{ClusterView, OtherCluster};
 use etcdha_inventory::matching::is_listed_as;
+use etcdha_model::etcd::{ClusterView, OtherCluster};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, advice};
 
 use crate::Request;
 use crate::findings::Fix;
-use crate::request::RemoveRequest;
+use crate::request::{Query, RemoveRequest, WorkflowRequest};
 
 /// Why a host runs a second cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,10 @@
 //! `status` and `member list`: the state of the cluster, and what is wrong with it.
 
-use crate::request::WorkflowRequest;
 use std::collections::BTreeMap;
 
-use etcdha_inventory::etcd::{ClusterView, MemberView, Quorum, Rejection};
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Inventory, Part, PendingRemovals};
+use etcdha_model::etcd::{ClusterView, MemberView, Quorum, Rejection};
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Revision, shell_word};
 
 use super::declared_members::{MemberDiff, OtherMembers};
@@ -22,6 +21,7 @@ use crate::findings::{Danger, Finding, FindingId};
 use crate::guards::health::ensure_no_loopback_peer;
 use crate::guards::releases::pending_downgrade;
 use crate::request::RemoveRequest;
+use crate::request::WorkflowRequest;
 
 /// A summary of the cluster's state.
 #[derive(Clone, Debug, PartialEq)]
@@ -325,7 +325,7 @@ fn seen_elsewhere(member: &MemberView) -> Option<Finding> {
 mod tests {
     use std::time::Duration;
 
-    use etcdha_inventory::etcd::{Alarm, MemberInfo, MemberStatus, OtherCluster};
+    use etcdha_model::etcd::{Alarm, MemberInfo, MemberStatus, OtherCluster};
 
     use super::*;
     use crate::findings::lines;
@@ -358,7 +358,7 @@ mod tests {
             status: Ok(status),
             read: Ok(Duration::from_millis(2)),
             seen_at: None,
-            evidence: etcdha_inventory::etcd::Evidence::default(),
+            evidence: etcdha_model::etcd::Evidence::default(),
         }
     }
 

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use etcdha_inventory::host_check::Rule as HostRule;
+use etcdha_model::host::Rule as HostRule;
 use etcdha_pki::check::Rule as CertificateRule;
 
 use super::{Area, Danger};

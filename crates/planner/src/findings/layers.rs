@@ -1,6 +1,6 @@
 //! The order in which the parts of a cluster depend on each other, and the place of each finding in it.
 
-use etcdha_inventory::host_check::Rule as HostRule;
+use etcdha_model::host::Rule as HostRule;
 use etcdha_pki::check::Rule as CertificateRule;
 
 use super::FindingId;

@@ -1,6 +1,6 @@
 //! The words for keys of etcd's v2 API, which no snapshot contains.
 
-use etcdha_inventory::etcd::V2Contents;
+use etcdha_model::etcd::V2Contents;
 
 /// The most keys that a message names.
 const MAX_NAMED: usize = 5;

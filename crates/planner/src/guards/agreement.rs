@@ -1,8 +1,8 @@
 //! Refuses changes that would rely on a member list which is disputed, or proven wrong.
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::{ClusterView, EntryFlaw, MemberView};
 use etcdha_inventory::matching::node_of_member;
+use etcdha_model::etcd::{ClusterView, EntryFlaw, MemberView};
 use etcdha_model::request::{Backup, Query, SnapshotRequest, WorkflowRequest};
 use etcdha_model::{Fix, Refusal, RefusalId, advice, counted};
 

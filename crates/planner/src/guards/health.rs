@@ -1,12 +1,12 @@
 //! Health checks shared by the commands that change members.
 
-use super::agreement::{ensure_lists_agree, flaw_refusal};
-use etcdha_inventory::etcd::{Alarm, ClusterView, MemberView, NOSPACE, QuorumStatus, Rejection};
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::{Fact, KubernetesView};
+use etcdha_model::etcd::{Alarm, ClusterView, MemberView, NOSPACE, QuorumStatus, Rejection};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::request::{Query, Request, WorkflowRequest};
 use etcdha_model::{ClusterSpec, Fix, NO_ADDITION_WITH_ONE_DOWN, Refusal, RefusalId, advice};
 
+use super::agreement::{ensure_lists_agree, flaw_refusal};
 use super::releases::{fault_of, require_supported};
 
 /// Checks release, alarms and quorum, and returns the quorum status.

@@ -2,9 +2,9 @@
 
 use std::fmt::Display;
 
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_inventory::{Access, Fact, HostFacts, Inventory, Unknown};
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId};
 
 /// Returns a fact, or `None` if its subject is known not to exist. `what` names that subject.

@@ -1,7 +1,7 @@
 //! What the members' releases allow, and which known faults they have.
 
 use etcdha_inventory::Releases;
-use etcdha_inventory::etcd::{ClusterView, MemberView};
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::request::{Query, ReleaseRequest, WorkflowRequest};
 use etcdha_model::{
     EtcdVersion, FORGOTTEN_PROMOTIONS, Fix, NodeName, PROMOTION_REPAIR_RELEASE, Refusal, RefusalId,

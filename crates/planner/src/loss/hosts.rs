@@ -2,10 +2,10 @@
 
 use etcdha_formats::snapshot::StoredCluster;
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::remains::{
     Installation, MasterRemains, MemberRemains, RebuildMarker, Remains,
 };
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, Topology};
 
 use super::data;

@@ -1,11 +1,10 @@
 //! Decides which hosts have lost files but not their data, so that those files can be put back.
 
-use crate::request::{Backup, Query, WorkflowRequest};
-use etcdha_inventory::host_files::MEMBER_FILES;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::StoredCluster;
+use etcdha_inventory::host_files::MEMBER_FILES;
 use etcdha_inventory::remains::{MemberRemains, Remains, StartFiles};
 use etcdha_inventory::{EtcdSetup, HostFacts, Inventory, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
@@ -13,11 +12,12 @@ use etcdha_model::{
     ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, RefusalId, Topology, advice,
     some_of,
 };
-use etcdha_plan::{KUBELET_CONF, Plan};
+use etcdha_steps::{KUBELET_CONF, Plan};
 
 use super::data;
 use crate::credentials::ADMIN_CONF;
 use crate::guards::known::{not_collected, require_present};
+use crate::request::{Backup, Query, WorkflowRequest};
 
 /// The `command` of the plan, by which an interrupted run is recognized.
 pub const COMMAND: &str = "restore --files-only";

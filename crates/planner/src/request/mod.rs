@@ -5,7 +5,7 @@ mod nodes;
 use std::ops::{Deref, DerefMut};
 
 use etcdha_model::{ClusterSpec, Fix, NodeName, advice};
-use etcdha_plan::{Receipt, WriteFile};
+use etcdha_steps::{Receipt, WriteFile};
 
 pub use etcdha_model::request::*;
 pub use nodes::{Addon, Inputs, NodesRequest};

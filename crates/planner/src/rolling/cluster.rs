@@ -1,14 +1,14 @@
 //! The members that take turns, each with its host, as the inventory shows them.
 
-use super::restart::restart_by_hand;
-use etcdha_inventory::etcd::{ClusterView, MemberView};
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::matching::node_of_member;
 use etcdha_inventory::{EtcdSetup, HostFacts, Inventory};
+use etcdha_model::etcd::{ClusterView, MemberView};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, advice};
-use etcdha_plan::{Action, FileExpectation, WaitRestarted};
+use etcdha_steps::{Action, FileExpectation, WaitRestarted};
 
+use super::restart::restart_by_hand;
 use super::{
     ApiPause, MemberEdit, Policy, Restart, Rolling, Situation, Surroundings, member_unhealthy,
 };

@@ -4,7 +4,7 @@ use etcdha_manifest::another_attempt;
 use etcdha_manifest::etcd_declared::SettingsRecord;
 use etcdha_manifest::etcd_edit::{FlagChanges, pod_with, pod_with_image};
 use etcdha_model::EtcdVersion;
-use etcdha_plan::WriteFile;
+use etcdha_steps::WriteFile;
 
 use super::MemberHost;
 

@@ -1,17 +1,17 @@
 //! Decides whether a member may have its turn.
 
-use crate::guards::agreement::{describe_dissent, flaw_refusal};
-use crate::guards::releases::ensure_same_release_starts;
-use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR, Releases};
 use etcdha_manifest::bootstrap::FORCE_FLAG;
+use etcdha_model::etcd::MemberView;
 use etcdha_model::{NodeName, Refusal, RefusalId, advice};
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use super::{ApiPause, Restart, Rolling};
+use crate::guards::agreement::{describe_dissent, flaw_refusal};
 use crate::guards::health::at_risk_refusal;
 use crate::guards::next_start::ensure_restart_keeps_members;
+use crate::guards::releases::ensure_same_release_starts;
 use crate::request::{Query, Request, abandon_first};
 
 /// With fewer voters than this, the others are no majority while one has its turn.

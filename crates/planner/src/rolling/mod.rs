@@ -12,7 +12,7 @@ pub(crate) mod restart;
 mod surroundings;
 mod turns;
 
-use etcdha_inventory::etcd::ClusterView;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, MemberId, Refusal};
 
 pub use cluster::{Member, MemberHost, RollingCluster};

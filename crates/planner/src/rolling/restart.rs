@@ -1,12 +1,15 @@
 //! Adds the turn in which a member restarts. No other code creates the step `RestartMember`.
 
-use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::{EtcdSetup, RestartedBy};
 use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_model::ApiserverUrl;
-use etcdha_model::{ClusterSpec, EtcdVersion, MemberId, MemberSpec, NodeName, Refusal, RefusalId};
-use etcdha_plan::{Action, RestartMember, StartService, WaitRestarted, WriteFile};
-use etcdha_plan::{ApiClient, KUBELET_CONF, Kubelet, SetServer, WaitApi};
+use etcdha_model::etcd::MemberView;
+use etcdha_model::{
+    ApiserverUrl, ClusterSpec, EtcdVersion, MemberId, MemberSpec, NodeName, Refusal, RefusalId,
+};
+use etcdha_steps::{
+    Action, ApiClient, KUBELET_CONF, Kubelet, RestartMember, SetServer, StartService, WaitApi,
+    WaitRestarted, WriteFile,
+};
 
 use super::guards::{VOTERS_FOR_A_TURN, ensure_one_manifest};
 use super::turns::Turn;

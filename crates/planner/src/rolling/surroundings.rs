@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, KubernetesView, Part, Releases};
 use etcdha_model::{ClientUrl, ClusterSpec, Host, NodeName, Refusal};
-use etcdha_plan::{SetDrained, Step, WaitApiserver};
+use etcdha_steps::{SetDrained, Step, WaitApiserver};
 
 use crate::guards::known::{require, require_present};
 

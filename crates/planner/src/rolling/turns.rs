@@ -4,9 +4,9 @@
 
 use std::net::SocketAddr;
 
-use etcdha_inventory::etcd::{MemberView, QuorumStatus, Voters};
+use etcdha_model::etcd::{MemberView, QuorumStatus, Voters};
 use etcdha_model::{Host, MemberId, NodeName, Refusal};
-use etcdha_plan::{Action, MoveLeader, Plan, SetDrained, Target, VerifyMembers};
+use etcdha_steps::{Action, MoveLeader, Plan, SetDrained, Target, VerifyMembers};
 
 use super::{ApiPause, Apiserver, Policy, Situation};
 use crate::guards::health::require_quorum;

@@ -4,7 +4,7 @@ use etcdha_inventory::issuance::CaState;
 use etcdha_inventory::{Fact, Inventory, PairState};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_plan::{InstallCa, MakeLeaves, ReplaceCertificates, StoreCa, StorePart};
+use etcdha_steps::{InstallCa, MakeLeaves, ReplaceCertificates, StoreCa, StorePart};
 
 pub(super) fn make_ca(inventory: &mut Inventory) {
     if let Some(issuance) = inventory.issuance.known_mut() {

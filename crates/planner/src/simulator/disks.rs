@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::host_files::{FileFacts, HostFiles, Presence};
 use etcdha_model::{Sha256, hex};
-use etcdha_plan::{CopyFromMaster, KubeadmWrite, PutFiles, Target};
+use etcdha_steps::{CopyFromMaster, KubeadmWrite, PutFiles, Target};
 
 fn disk<'a>(inventory: &'a mut Inventory, on: &Target) -> Option<&'a mut HostFiles> {
     if *on == Target::Operator {

@@ -3,7 +3,7 @@
 use etcdha_inventory::{EtcdProcess, EtcdSetup, Fact, HostFacts, Inventory};
 use etcdha_manifest::bootstrap::{Bootstrap, has_force_flag};
 use etcdha_model::ClusterSpec;
-use etcdha_plan::WriteFile;
+use etcdha_steps::WriteFile;
 
 use super::members::Start;
 

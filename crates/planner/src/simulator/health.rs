@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::kubernetes::ComponentHealth;
 use etcdha_inventory::needed_files::{Damage, NeededFile};
 use etcdha_inventory::programs::{KUBELET, NodeHealth, ServiceState};
 use etcdha_model::NodeName;
-use etcdha_plan::{Action, BootstrapKubelet, KUBELET_CONF};
+use etcdha_model::kubernetes::ComponentHealth;
+use etcdha_steps::{Action, BootstrapKubelet, KUBELET_CONF};
 
 pub(super) fn apply(inventory: &mut Inventory, on: &NodeName, action: &Action) {
     let copies = copied_files(inventory, action);

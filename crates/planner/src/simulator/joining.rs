@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use etcdha_inventory::apiserver_manifest::FoundManifest;
-use etcdha_inventory::joining::{CaFileState, DataDirState, Joining, JoiningHost, PortState};
+use etcdha_inventory::joining::{CaFileState, Joining, JoiningHost, PortState};
 use etcdha_inventory::{Fact, InstalledMember, Inventory, PairState};
 use etcdha_model::NodeName;
-use etcdha_plan::{FileExpectation, JoinTarget, Repoint, RetireMember, Supervisor, WriteFile};
+use etcdha_model::host::DataDirState;
+use etcdha_steps::{FileExpectation, JoinTarget, Repoint, RetireMember, Supervisor, WriteFile};
 
 use crate::member_files::{etcd_manifest, supervisor_file};
 

@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use etcdha_inventory::etcd::{
-    ClusterView, EntryFlaw, Evidence, MemberInfo, MemberStatus, MemberView,
-};
 use etcdha_inventory::{Fact, Inventory};
-use etcdha_model::Revision;
-use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId, NodeName};
-use etcdha_plan::{JoinTarget, MoveLeader, RemoveMember, RetireMember};
+use etcdha_model::etcd::{ClusterView, EntryFlaw, Evidence, MemberInfo, MemberStatus, MemberView};
+use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId, NodeName, Revision};
+use etcdha_steps::{JoinTarget, MoveLeader, RemoveMember, RetireMember};
 
 use super::STARTING;
 

@@ -18,10 +18,10 @@ pub(crate) mod tests;
 mod wiping;
 
 use etcdha_inventory::certificate_files::{APISERVER, ETCD};
-use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, EtcdVersion, NodeName};
-use etcdha_plan::{Action, JoinPart, RestartMember, SetDrained, Step, Target};
+use etcdha_steps::{Action, JoinPart, RestartMember, SetDrained, Step, Target};
 use jiff::Timestamp;
 
 /// What a member or an apiserver answers between the start of its process and the end of its wait.

@@ -1,10 +1,10 @@
 //! The effect of steps on the nodes of Kubernetes, and on the servers that they use.
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::kubernetes::ListedNode;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, Missing, NodeFacts};
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ClusterSpec, NodeName};
-use etcdha_plan::{BootstrapKubelet, KUBELET_CONF, SetConfigMapServer, SetDrained, SetServer};
+use etcdha_steps::{BootstrapKubelet, KUBELET_CONF, SetConfigMapServer, SetDrained, SetServer};
 
 fn present<'a>(inventory: &'a mut Inventory, on: Option<&NodeName>) -> Option<&'a mut NodeFacts> {
     let mut nodes = inventory.nodes.known_mut()?.nodes.iter_mut();

@@ -8,7 +8,7 @@ use etcdha_inventory::remains::{
 };
 use etcdha_inventory::restoring::Occupancy;
 use etcdha_model::{ClusterId, MemberId, NodeName};
-use etcdha_plan::{KubeadmInit, RestoreDataDir, WriteFile};
+use etcdha_steps::{KubeadmInit, RestoreDataDir, WriteFile};
 
 fn remains<'a>(inventory: &'a mut Inventory, on: Option<&NodeName>) -> Option<&'a mut Remains> {
     inventory.host_mut(on?)?.remains.known_mut()

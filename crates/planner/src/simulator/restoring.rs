@@ -7,7 +7,7 @@ use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::restoring::{ObservedApiserver, ObservedMember, Restoring, RunningMember};
 use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd, MemberSupervisor};
 use etcdha_model::{NodeName, Revision};
-use etcdha_plan::{DataSwap, RestoreMark, RestoredCluster, StageData, StartPod};
+use etcdha_steps::{DataSwap, RestoreMark, RestoredCluster, StageData, StartPod};
 
 use super::STARTING;
 

@@ -1,7 +1,7 @@
 //! The effect of steps on a host that is being reset.
 
 use etcdha_inventory::wiping::HostToWipe;
-use etcdha_plan::{Action, Supervisor};
+use etcdha_steps::{Action, Supervisor};
 
 pub(super) fn apply(host: &mut HostToWipe, action: &Action) {
     host.job_removals.retain(|removal| removal != action);

@@ -4,9 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError};
+use etcdha_engine::load_credentials;
 use etcdha_model::{ApiserverUrl, Host, MemberSpec};
-use etcdha_plan::CredentialFiles;
 use etcdha_planner::credentials::{ADMIN_CONF, kubeconfigs};
+use etcdha_steps::CredentialFiles;
 use futures_util::future::select_ok;
 
 use super::credentials::has_file;
@@ -51,14 +52,14 @@ impl Api {
         let first = candidates.peek().cloned();
         // One master's copy may be damaged.
         let best = candidates
-            .find(|files| files.load(&nodes).is_ok())
+            .find(|files| load_credentials(&files, &nodes).is_ok())
             .or(first);
         drop(candidates);
         let Some(files) = best else {
             // A host that did not answer may have the file.
             return unread.map_or(Ok(None), Err);
         };
-        let credentials = files.load(&nodes).map_err(|error| error.to_string())?;
+        let credentials = load_credentials(&files, &nodes).map_err(|error| error.to_string())?;
         let addresses = spec.control_planes().flat_map(MemberSpec::addresses);
         let apiservers = addresses.map(|address| ApiAccess {
             url: ApiserverUrl::https(Host::Ip(address), spec.apiserver.port),

@@ -8,13 +8,14 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use etcdha_clients::apiserver::accepts_credentials;
+use etcdha_engine::apiserver_access;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, stat};
 use etcdha_inventory::apiserver_manifest::ApiserverSettings;
 use etcdha_model::MemberSpec;
-use etcdha_plan::{ApiserverTarget, CredentialFiles};
 use etcdha_planner::credentials::{ADMIN_CONF, kubeconfigs};
+use etcdha_steps::{ApiserverTarget, CredentialFiles};
 
 /// Returns true if a file with credentials is there. A user who is not root may be unable to see
 /// one on this machine.
@@ -78,7 +79,7 @@ pub(crate) async fn select_credentials(
             process: settings.process.clone(),
             credentials,
         };
-        let Ok(access) = target.access(hosts, nodes, hosts.request_timeout()) else {
+        let Ok(access) = apiserver_access(&target, hosts, nodes, hosts.request_timeout()) else {
             continue;
         };
         if accepts_credentials(&access).await {
@@ -91,10 +92,11 @@ pub(crate) async fn select_credentials(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use etcdha_model::NodeName;
-    use etcdha_plan::Target;
     use etcdha_planner::credentials::admin_conf;
+    use etcdha_steps::Target;
+
+    use super::*;
 
     #[test]
     fn the_operators_kubeconfig_rules_out_those_of_the_masters() {

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use etcdha_clients::apiserver::{EtcdFlags, ProcessIdentity, RunningApiserver};
+use etcdha_clients::apiserver::RunningApiserver;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_inventory::MANIFEST_DIR;
@@ -13,6 +13,7 @@ use etcdha_inventory::apiserver_manifest::{
 };
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::{PathInPod, StaticPod, VolumeSource};
+use etcdha_model::kubernetes::{EtcdFlags, ProcessIdentity};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, Role};
 use etcdha_planner::member_files::MANIFEST_MODE;
 

@@ -3,23 +3,23 @@
 //! Invariant: a host is reset only if it is seen to be that node of this cluster. An entry may stay
 //! in the file for years, while its address goes to another machine.
 
-use etcdha_clients::apiserver::{ApiAccess, ApiError, ListedNode, NodeRemoval};
+use etcdha_clients::apiserver::{ApiAccess, ApiError, read_removals};
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
 use etcdha_inventory::wiping::HostToWipe;
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{MemberSpec, NodeName, Role, file_text};
-use etcdha_plan::{KUBELET_CONF, Step};
 use etcdha_planner::commands::apply::absent::{delete_node, joined};
 use etcdha_planner::commands::apply::wipe::plan as plan_wipe;
 use etcdha_planner::member_files::etcd_manifest;
+use etcdha_steps::{KUBELET_CONF, Step};
 
 use super::observe::has_other_ca;
 use super::{ApplyRequest, wipe};
 use crate::certs::last_copies::keeping_last_copies;
-use crate::hosts::identity;
-use crate::hosts::kubelet;
+use crate::hosts::{identity, kubelet};
 use crate::{Cluster, ObserveError};
 
 /// Observes an absent node, given the Nodes that no other entry has and the cluster's CA.
@@ -66,7 +66,7 @@ pub(super) async fn add_removals(
     if absent.is_empty() {
         return Ok(());
     }
-    let removals = NodeRemoval::read_all(access).await?;
+    let removals = read_removals(access).await?;
     for node in absent {
         node.removal = removals.get(node.member.name.as_str()).copied();
         let Some(listed) = node.listed.as_ref().filter(|_| node.removal.is_some()) else {

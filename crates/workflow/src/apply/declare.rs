@@ -1,15 +1,15 @@
 //! Puts the defaults that `apply` chooses into the cluster file: the other commands must know them,
 //! too.
 
-use etcdha_planner::commands::apply::defaults::{Defaults, UNAUTHORIZED};
 use std::path::{Path, PathBuf};
 
 use etcdha_clients::apiserver::accepts_credentials;
 use etcdha_host::{files, stat};
 use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, RefusalId};
 use etcdha_pki::ca_paths_of;
-use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_planner::commands::apply::defaults::{Defaults, UNAUTHORIZED};
 use etcdha_planner::commands::apply::endpoint::default_endpoint;
+use etcdha_steps::{FileExpectation, WriteFile};
 
 use super::endpoint::observe_name;
 use super::observe::find_source;

@@ -1,11 +1,11 @@
 //! Reads where the pods of cluster DNS run, and which nodes would take one.
 
-use etcdha_clients::apiserver::{ApiAccess, ApiError, ClusterDns, nodes_that_take};
+use etcdha_clients::apiserver::{ApiAccess, ApiError, cluster_dns, nodes_that_take};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_model::request::Query;
 use etcdha_model::{RefusalId, advice};
-use etcdha_plan::Plan;
 use etcdha_planner::commands::apply::dns::{self, DnsFacts};
+use etcdha_steps::Plan;
 use jiff::{SignedDuration, Timestamp};
 
 use super::ApplyRequest;
@@ -40,7 +40,7 @@ async fn observe<'a>(
     request: &ApplyRequest,
     facts: &'a ClusterNodes,
 ) -> Result<DnsFacts<'a>, ApiError> {
-    let dns = ClusterDns::read(access).await?;
+    let dns = cluster_dns(access).await?;
     let mut suitable = Vec::new();
     let mut is_new = false;
     if let Some(deployment) = &dns.deployment {

@@ -6,13 +6,13 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Part;
 use etcdha_model::request::ReleaseRequest;
 use etcdha_model::{Refusal, RefusalId, advice};
-use etcdha_plan::Plan;
 use etcdha_planner::commands::apply::etcd_changes::{
     EtcdChange, SETTINGS_TITLE, announcement, differing, settings_difference, upgrade_announcement,
     upgrade_to,
 };
 use etcdha_planner::commands::release::is_repair;
 use etcdha_planner::{Request, commands};
+use etcdha_steps::Plan;
 use tokio::time::{Instant, sleep};
 
 use super::ApplyRequest;

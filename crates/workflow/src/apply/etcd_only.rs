@@ -2,21 +2,21 @@
 //!
 //! It has the phases that an external etcd has in any cluster, and none of those for nodes.
 
-use etcdha_model::request::{Backup, WorkflowRequest};
-use etcdha_planner::commands::apply::defaults::Defaults;
 use std::sync::Arc;
 
+use etcdha_engine::{Context, Events};
 use etcdha_host::node::check::evaluate;
 use etcdha_host::stat;
 use etcdha_inventory::nodes::EtcdHost;
+use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{MemberSpec, NodeName, counted};
-use etcdha_plan::{Context, Events, Plan};
+use etcdha_planner::commands::apply::defaults::Defaults;
 use etcdha_planner::commands::apply::etcd_changes::postponed;
 use etcdha_planner::commands::apply::{create, etcd_only, order};
+use etcdha_steps::Plan;
 
 use super::create::etcd::{self, EtcdPhase};
-use super::declare;
-use super::{ApplyRequest, Course, Planned, absent, observe, phase, preflight, schedule};
+use super::{ApplyRequest, Course, Planned, absent, declare, observe, phase, preflight, schedule};
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::member::phases::MemberChange;
 use crate::node::check::{SlowProbes, observe_hosts};

@@ -12,8 +12,8 @@ use etcdha_host::{kubeadm, parallel_map};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_manifest::proxy_variables::bypass;
 use etcdha_model::systemd::variables;
-use etcdha_plan::{Action, Step};
 use etcdha_planner::commands::apply::http_proxy::{direct_hosts, edit};
+use etcdha_steps::{Action, Step};
 
 use crate::hosts::kubelet;
 use crate::{Cluster, ObserveError};

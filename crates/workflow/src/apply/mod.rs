@@ -39,16 +39,16 @@ use std::sync::Arc;
 
 use create::Creation;
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_inventory::Part;
+use etcdha_engine::{Context, Events};
 use etcdha_inventory::nodes::is_node;
-use etcdha_inventory::{Fact, Inventory};
+use etcdha_inventory::{Fact, Inventory, Part};
 use etcdha_model::{NodeName, Topology, counted};
-use etcdha_plan::{Context, Events, Plan, Receipt, WriteFile};
 use etcdha_planner::Planning;
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::order::{self, OrderRequest};
 use etcdha_planner::commands::apply::still_used::Servers;
 use etcdha_planner::request::{Inputs, NodesRequest, RepointRequest, ServerSelection};
+use etcdha_steps::{Plan, Receipt, WriteFile};
 use jiff::Timestamp;
 
 use crate::collect::{Purpose, Sources, collect};

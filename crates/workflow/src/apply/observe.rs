@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::{
-    ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, ListedNode, config_map_path,
-    ensure_ready_with_retries, list_nodes,
+    ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, ensure_ready_with_retries, list_nodes,
 };
+use etcdha_engine::{is_left_empty, load_credentials};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{parallel_map, stat};
@@ -19,17 +19,18 @@ use etcdha_inventory::nodes::{
 };
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
 use etcdha_manifest::proxy_variables::bypass;
+use etcdha_model::kubernetes::{ListedNode, config_map_path};
 use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_model::{MemberSpec, RefusalId, Role, Topology, advice, file_text};
-use etcdha_plan::{
-    Action, ApiClient, ApplyAddon, BootstrapKubelet, KUBELET_CONF, KubeProxyEdit, KubeadmJoin,
-    Plan, SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig, is_left_empty,
-};
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
+use etcdha_steps::{
+    Action, ApiClient, ApplyAddon, BootstrapKubelet, KUBELET_CONF, KubeProxyEdit, KubeadmJoin,
+    Plan, SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
+};
 use zeroize::Zeroizing;
 
 use super::resolve::name_use;
@@ -111,7 +112,7 @@ fn needs_restart_for_proxy(spec: &Cluster, node: &NodeFacts) -> bool {
 pub(super) fn access(request: &ApplyRequest, facts: &ClusterNodes) -> Result<ApiAccess, Refusal> {
     let spec = &request.spec;
     let holder = spec.nodes(spec.member(&facts.source));
-    let credentials = facts.api.credentials.load(&holder);
+    let credentials = load_credentials(&facts.api.credentials, &holder);
     Ok(ApiAccess {
         url: facts.api.url.clone(),
         hosts: spec.hosts.clone(),
@@ -155,7 +156,7 @@ pub(super) async fn find_source(
         if !stat::exists(node.path(ADMIN_CONF))? {
             continue;
         }
-        let credentials = api.credentials.load(std::slice::from_ref(&node));
+        let credentials = load_credentials(&api.credentials, std::slice::from_ref(&node));
         let access = credentials.map(|credentials| ApiAccess {
             url: api.url.clone(),
             hosts: spec.hosts.clone(),

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::Context;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_inventory::{Fact, Inventory};
-use etcdha_plan::{Context, Plan};
 use etcdha_planner::commands::apply::order::{Work, add_etcd_names};
 use etcdha_planner::commands::apply::stage::{HostStage, Stage};
 use etcdha_planner::guards::known::require_nodes;
+use etcdha_steps::Plan;
 
 use super::schedule::{self, ScheduleHosts};
 use super::{ApplyRequest, absent, etcd_changes, newcomers, observe, stage};

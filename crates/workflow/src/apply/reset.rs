@@ -5,22 +5,23 @@
 //!
 //! Invariant: etcd's data is set aside, never deleted.
 
-use etcdha_inventory::wiping::HostToWipe;
-use etcdha_planner::commands::apply::wipe::plan as plan_wipe;
 use std::path::Path;
 use std::sync::Arc;
 
 use etcdha_clients::etcd::{self, ClusterAccess};
+use etcdha_engine::{Context, Events};
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::nodes::{NODE_CA, NodeChecks, is_node};
+use etcdha_inventory::wiping::HostToWipe;
 use etcdha_inventory::{EtcdProcess, Fact, Inventory, Part};
 use etcdha_model::{MemberSpec, NodeName, counted};
-use etcdha_plan::{Context, Events, KUBELET_CONF, Plan, Step};
 use etcdha_planner::commands::apply::reset::{
     ensure_all_declared, ensure_all_members, ensure_one_cluster,
 };
 use etcdha_planner::commands::apply::still_used::Servers;
+use etcdha_planner::commands::apply::wipe::plan as plan_wipe;
 use etcdha_planner::commands::apply::{hosts, order, stage};
+use etcdha_steps::{KUBELET_CONF, Plan, Step};
 
 use super::observe::{self, has_other_ca};
 use super::{ApplyRequest, check_hosts, phase, preflight, wipe};

@@ -8,7 +8,7 @@ use etcdha_host::probe::{self, ProbeRequest};
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::nodes::{NameUse, Resolved, is_node};
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
-use etcdha_plan::KUBELET_CONF;
+use etcdha_steps::KUBELET_CONF;
 
 use super::preflight;
 use crate::Cluster;

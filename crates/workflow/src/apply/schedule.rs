@@ -5,7 +5,7 @@ use std::time::Duration;
 use etcdha_inventory::nodes::{AbsentHost, ClusterNodes};
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{BackupSpec, MemberSpec, NodeName, RefusalId};
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use super::{ApplyRequest, absent, observe, preflight};
 use crate::snapshot::schedule::{

@@ -14,7 +14,7 @@ use etcdha_inventory::nodes::{Missing, SharedFiles};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
 use etcdha_model::{RefusalId, node_path};
-use etcdha_plan::CopyFromMaster;
+use etcdha_steps::CopyFromMaster;
 
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::pod_files::{add_pod, files_below};

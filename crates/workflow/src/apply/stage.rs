@@ -2,10 +2,10 @@
 
 use etcdha_inventory::nodes::{ClusterNodes, NODE_CA};
 use etcdha_model::{ApiserverUrl, Host, NodeName};
-use etcdha_plan::{Action, MakeLeaves, Plan, Step, Target};
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::commands::apply::stage::{HostStage, of_steps};
 use etcdha_planner::commands::apply::{clients, join};
+use etcdha_steps::{Action, MakeLeaves, Plan, Step, Target};
 
 use super::{ApplyRequest, absent, dns, http_proxy, schedule};
 use crate::frontend::files::FrontendKind;

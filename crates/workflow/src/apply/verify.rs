@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError, MemberView};
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::{Inventory, Part};
+use etcdha_model::etcd::{ClusterError, MemberView};
 use etcdha_model::request::Query;
 use etcdha_model::{Topology, advice, counted};
-use etcdha_plan::Plan;
 use etcdha_planner::commands::add;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::examine::control_plane::{ControlPlaneStatus, evaluate};
 use etcdha_planner::examine::status::ClusterStatus;
 use etcdha_planner::findings::{Finding, FindingId};
+use etcdha_steps::Plan;
 use tokio::time::{Instant, sleep};
 
 use super::{observe, preflight};

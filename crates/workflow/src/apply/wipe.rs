@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use etcdha_host::node::DataDirState;
 use etcdha_host::{files, stat};
 use etcdha_inventory::wiping::{MemberToWipe, NodeToWipe};
 use etcdha_inventory::{InstalledMember, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::host::DataDirState;
 use etcdha_model::{MemberSpec, PkiLayout, PkiSpec, Role, Topology};
-use etcdha_plan::{Action, FileExpectation, KUBELET_CONF, Supervisor};
 use etcdha_planner::commands::apply::wipe::unclear_member;
+use etcdha_steps::{Action, FileExpectation, KUBELET_CONF, Supervisor};
 
 use super::ApplyRequest;
 use super::newcomers::read_pod;

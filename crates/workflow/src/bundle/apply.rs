@@ -3,15 +3,14 @@
 use std::path::Path;
 
 use etcdha_host::node::Node;
-use etcdha_host::pairs::SecretBytes;
 use etcdha_inventory::PairState;
 use etcdha_model::request::SetupRequest;
-use etcdha_model::{NodeName, RefusalId, advice};
+use etcdha_model::{NodeName, RefusalId, SecretBytes, advice};
 use etcdha_pki::{inspect, kinds_of};
-use etcdha_plan::{
+use etcdha_planner::member_files::{ca_in, chown_unreadable_files, pair_in};
+use etcdha_steps::{
     Action, FileExpectation, PlaceCertificates, Plan, ReadyPair, Step, Transient, WriteFile,
 };
-use etcdha_planner::member_files::{ca_in, chown_unreadable_files, pair_in};
 use jiff::Timestamp;
 
 use super::open::{OpenedBundle, public_paths};

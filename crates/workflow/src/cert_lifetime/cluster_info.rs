@@ -1,9 +1,9 @@
 //! Reads the CAs that the ConfigMap `cluster-info` gives to joining nodes.
 
-use etcdha_clients::apiserver::config_map_path;
 use etcdha_inventory::control_plane::ConfigMap;
-use etcdha_plan::ApiClient;
-use etcdha_plan::certificate_file::{Chain, chains};
+use etcdha_model::kubernetes::config_map_path;
+use etcdha_steps::ApiClient;
+use etcdha_steps::certificate_file::{Chain, chains};
 
 use crate::apiserver::api::Api;
 use crate::maintenance::RollingRequest;

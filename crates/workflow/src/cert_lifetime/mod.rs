@@ -13,12 +13,12 @@ use etcdha_inventory::certificate_files::{CertificateUse, RotationState};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::first_certificate;
-use etcdha_plan::certificate_file::pem;
-use etcdha_plan::{Action, Step};
 use etcdha_planner::commands::cert_lifetime::renew::{self, Renewed};
 use etcdha_planner::commands::cert_lifetime::rotate::{self, Planned};
 use etcdha_planner::commands::cert_lifetime::{Renewal, Stop, ensure_intact};
 use etcdha_planner::request::RotateOptions;
+use etcdha_steps::certificate_file::pem;
+use etcdha_steps::{Action, Step};
 use jiff::SignedDuration;
 
 use self::rotation::{KeySteps, Rotation};

@@ -16,8 +16,8 @@ use etcdha_inventory::certificate_files::{
 use etcdha_model::{MemberSpec, Role};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{ca_paths_of, key_beside};
-use etcdha_plan::{KUBELET_CONF, Starter};
 use etcdha_planner::member_files::ca_in;
+use etcdha_steps::{KUBELET_CONF, Starter};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::apiserver::nodes::find_manifest;

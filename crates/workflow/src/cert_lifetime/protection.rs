@@ -2,11 +2,11 @@
 //!
 //! Invariant: a key that is encrypted is only replaced by one that has the same passphrase.
 
+use etcdha_engine::parse_key;
 use etcdha_host::HostPath;
 use etcdha_host::client_key::KeyFile;
 use etcdha_model::RefusalId;
 use etcdha_pki::{KeyError, inspect};
-use etcdha_plan::parse_key;
 
 use crate::{ObserveError, Refusal};
 

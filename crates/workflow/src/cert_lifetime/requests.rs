@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::{load_credentials, parse_key};
 use etcdha_host::client_key::{ClientIdentity, KeyFile};
 use etcdha_host::files;
 use etcdha_host::node::Node;
@@ -12,11 +13,9 @@ use etcdha_inventory::certificate_files::{CertificateFile, CertificateUse, ETCD}
 use etcdha_model::{NodeName, RefusalId, counted};
 use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
 use etcdha_pki::{Name, San, SigningRequest, key_beside};
-use etcdha_plan::certificate_file::pem;
-use etcdha_plan::{
-    Action, CredentialFiles, FileExpectation, Plan, Step, Target, WriteFile, parse_key,
-};
 use etcdha_planner::commands::cert_lifetime::ensure_usable;
+use etcdha_steps::certificate_file::pem;
+use etcdha_steps::{Action, CredentialFiles, FileExpectation, Plan, Step, Target, WriteFile};
 
 use crate::certs::inventory::node_of;
 use crate::{Cluster, ObserveError, Refusal};
@@ -173,8 +172,7 @@ fn read_key(
             on: node.name.to_string(),
             path: file.path.clone(),
         };
-        let credentials = kubeconfig
-            .load(std::slice::from_ref(node))
+        let credentials = load_credentials(&kubeconfig, std::slice::from_ref(node))
             .map_err(|error| error.to_string())?;
         let (_, key) = credentials.identity.ok_or("it has no key")?;
         return Ok((file.path.clone(), key));

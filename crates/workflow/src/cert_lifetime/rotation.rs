@@ -4,24 +4,23 @@
 //! proves that the old CA is refused. The key is encrypted there if it will be so anywhere.
 
 use std::collections::BTreeSet;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use etcdha_engine::{generate_key, kept_key_suffix, kept_path};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::node::check::clients;
-use etcdha_host::pairs::SecretBytes;
 use etcdha_host::{HostPath, stat};
 use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD};
-use etcdha_model::{CaFiles, MemberSpec, PkiLayout, RefusalId, Topology};
-use etcdha_pki::inspect::first_certificate;
-use etcdha_pki::inspect::{CertificateFacts, signed_by};
-use etcdha_pki::key_beside;
-use etcdha_pki::{CaRequest, CertificateAuthority, Strictness, Subject, ca_paths_of, issue_ca};
-use etcdha_plan::certificate_file::{chains, pem};
-use etcdha_plan::{Action, Step, StoreCa, StorePart, Transient, generate_key};
+use etcdha_model::{CaFiles, MemberSpec, PkiLayout, RefusalId, SecretBytes, Topology};
+use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
+use etcdha_pki::{
+    CaRequest, CertificateAuthority, Strictness, Subject, ca_paths_of, issue_ca, key_beside,
+};
 use etcdha_planner::commands::cert_lifetime::draft::cannot_sign;
 use etcdha_planner::commands::cert_lifetime::rotated_ca::{self, unusable};
+use etcdha_steps::certificate_file::{chains, pem};
+use etcdha_steps::{Action, Step, StoreCa, StorePart, Transient};
 use zeroize::Zeroizing;
 
 use super::protection::{Protection, is_protected};
@@ -286,13 +285,13 @@ impl<'a> Rotation<'a> {
         key: &HostPath,
         cert: Option<&Path>,
     ) -> Result<Option<String>, FileError> {
-        let Some(suffix) = StoreCa::kept_suffix(key, self.authority.key(), self.passphrase)? else {
+        let Some(suffix) = kept_key_suffix(key, self.authority.key(), self.passphrase)? else {
             return Ok(None);
         };
-        let kept_key = StoreCa::kept_path(key, &suffix);
+        let kept_key = kept_path(key, &suffix);
         let mut note = format!("The new key replaces {key}. The old one is kept as {kept_key}");
         if let Some(cert) = cert {
-            let kept_cert = StoreCa::kept_path(&self.holder.path(cert), &suffix);
+            let kept_cert = kept_path(&self.holder.path(cert), &suffix);
             note += &format!(", and the old certificate as {kept_cert}");
         }
         Ok(Some(note + "."))

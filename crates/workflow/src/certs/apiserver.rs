@@ -4,7 +4,7 @@ use etcdha_inventory::certificate_files::kubernetes_dir;
 use etcdha_model::{Host, KeyAlgorithm, MemberSpec, RefusalId};
 use etcdha_pki::inspect::{CLIENT_AUTH, CertificateFacts, covers, first_certificate};
 use etcdha_pki::{ExtendedUsage, KeyUsage, LeafRequest, Name, Profile, San, Usages};
-use etcdha_plan::{FileExpectation, LeafIssue, LeafParams, Transient};
+use etcdha_steps::{FileExpectation, LeafIssue, LeafParams, Transient};
 
 use super::issuing::load_authority;
 use crate::{Cluster, Refusal};

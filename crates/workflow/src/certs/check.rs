@@ -17,8 +17,8 @@ use etcdha_pki::check::{
 };
 use etcdha_pki::inspect::{self, CertificateFacts, InspectError};
 use etcdha_pki::{CertificateKind, ca_paths_of, key_beside};
-use etcdha_plan::StoreCa;
 use etcdha_planner::member_files::pair_in;
+use etcdha_steps::StoreCa;
 use jiff::Timestamp;
 
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};

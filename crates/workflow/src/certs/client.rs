@@ -4,15 +4,16 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::Context;
 use etcdha_host::files;
 use etcdha_model::{ClusterSpec, PkiSpec, RefusalId, counted, shell_word};
 use etcdha_pki::inspect::{self, CertificateFacts, ValidityStatus};
 use etcdha_pki::{CertificateAuthority, CertificateKind, LeafRequest, Subject, TemplateSet};
-use etcdha_plan::{
-    Action, CaTarget, Context, InstallCa, LeafIssue, LeafParams, MakeLeaves, Plan, Transient,
-};
 use etcdha_planner::commands::issue::local_step;
 use etcdha_planner::request::Existing;
+use etcdha_steps::{
+    Action, CaTarget, InstallCa, LeafIssue, LeafParams, MakeLeaves, Plan, Transient,
+};
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::parse_key;
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
@@ -16,9 +17,9 @@ use etcdha_pki::{
     CertificateKind, LeafRequest, PairPaths, PublicKey, SigningRequest, TemplateFinding,
     request_path,
 };
-use etcdha_plan::{Action, MakeRequests, Plan, RequestIssue, Step, Transient, parse_key};
 use etcdha_planner::issuing::leaf_request;
 use etcdha_planner::request::Existing;
+use etcdha_steps::{Action, MakeRequests, Plan, RequestIssue, Step, Transient};
 use jiff::Timestamp;
 
 use super::generate::{CertsRequest, EXPOSED_MODE_BITS, GenError};

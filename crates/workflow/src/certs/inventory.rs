@@ -15,8 +15,8 @@ use etcdha_inventory::certificate_files::{
 };
 use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, Role, Scheme};
 use etcdha_pki::{ca_paths, kinds_of};
-use etcdha_plan::certificate_file::chains;
 use etcdha_planner::member_files::{ca_in, pair_in};
+use etcdha_steps::certificate_file::chains;
 use zeroize::Zeroizing;
 
 use crate::Cluster;

@@ -4,14 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use etcdha_engine::parse_key;
 use etcdha_host::client_key::KeyFile;
-use etcdha_host::files;
-use etcdha_host::{HostPath, Hosts};
+use etcdha_host::{HostPath, Hosts, files};
 use etcdha_model::{CaFiles, PkiSpec};
 use etcdha_pki::{
     CertificateAuthority, Parsed, Strictness, TemplateDefaults, TemplateSet, parse_lifetime,
 };
-use etcdha_plan::parse_key;
 
 use crate::IssuingError;
 

@@ -12,7 +12,7 @@ use etcdha_host::stat;
 use etcdha_host::walk::{WalkedFile, walk};
 use etcdha_model::{MemberSpec, Sha256, hex};
 use etcdha_pki::inspect::{self, CertificateFacts, key_matches};
-use etcdha_plan::{Action, KeepDirectory};
+use etcdha_steps::{Action, KeepDirectory};
 
 use crate::Cluster;
 use crate::hosts::identity;

@@ -6,9 +6,10 @@ use std::path::Path;
 
 use etcdha_host::access::{Blocker, Reader};
 use etcdha_host::files::FileError;
-use etcdha_host::node::{Account, Node};
+use etcdha_host::node::Node;
 use etcdha_host::{HostPath, stat};
 use etcdha_inventory::issuance::ServiceAccess;
+use etcdha_model::host::Account;
 use etcdha_model::{MemberSpec, Role, node_path, shell_word};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::check::InaccessibleFile;

@@ -13,8 +13,8 @@ use etcdha_inventory::{CaCopy, EtcdSetup, PeerCa};
 use etcdha_model::{MemberSpec, RefusalId};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::key_beside;
-use etcdha_plan::certificate_file::pem;
-use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_steps::certificate_file::pem;
+use etcdha_steps::{FileExpectation, WriteFile};
 
 use super::issuing::load_authority;
 use crate::hosts::etcd_setup::read_setup;

@@ -14,8 +14,8 @@ use etcdha_pki::{
     CertificateAuthority, CrlError, Revocation, RevocationList, RevocationReason, Serial,
     format_lifetime,
 };
-use etcdha_plan::{Action, CopyCrl, CrlParams, CrlWrite, FileExpectation, Plan, Transient};
 use etcdha_planner::commands::issue::local_step;
+use etcdha_steps::{Action, CopyCrl, CrlParams, CrlWrite, FileExpectation, Plan, Transient};
 use jiff::{SignedDuration, Timestamp};
 use zeroize::Zeroizing;
 

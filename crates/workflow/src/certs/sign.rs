@@ -17,10 +17,10 @@ use etcdha_pki::{
     SignOverrides, SigningRequest, Strictness, TemplateFinding, TemplateSet, ca_of_request,
     kind_of_request, pairs_of_request, sign_request,
 };
-use etcdha_plan::{
+use etcdha_planner::commands::issue::local_step;
+use etcdha_steps::{
     Action, CaTarget, FileExpectation, InstallCa, Plan, RequestSign, SignParams, Transient,
 };
-use etcdha_planner::commands::issue::local_step;
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 

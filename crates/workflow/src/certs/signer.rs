@@ -9,8 +9,8 @@ use etcdha_model::request::CertificateRequest;
 use etcdha_model::{MemberSpec, NodeName};
 use etcdha_pki::CertificateAuthority;
 use etcdha_pki::inspect::{self, CertificateFacts};
-use etcdha_plan::certificate_file::pem;
 use etcdha_planner::member_files::ca_in;
+use etcdha_steps::certificate_file::pem;
 
 use super::issuing::load_declared_authority;
 use super::rotation_file::rotation_file;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_clients::apiserver::{ApiAccess, ensure_ready, version};
+use etcdha_engine::{apiserver_access, load_credentials};
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, parallel_map};
 use etcdha_inventory::apiserver_manifest::FoundManifest;
@@ -103,7 +104,9 @@ async fn row(
                 is_in_effect,
                 target: target.clone(),
             });
-            target.and_then(|target| target.access(hosts, nodes, hosts.request_timeout()).ok())
+            target.and_then(|target| {
+                apiserver_access(&target, hosts, nodes, hosts.request_timeout()).ok()
+            })
         }
         Err(error) => {
             row.manifest_problem = Some(format!("{error}: {}", error.source));
@@ -122,7 +125,8 @@ fn fallback_access(
     kubeconfig: Option<&Path>,
 ) -> Option<ApiAccess> {
     let masters = nodes.iter().map(|node| &node.name);
-    let credentials = kubeconfigs(kubeconfig, masters).find_map(|files| files.load(nodes).ok())?;
+    let credentials =
+        kubeconfigs(kubeconfig, masters).find_map(|files| load_credentials(&files, nodes).ok())?;
     Some(ApiAccess {
         url,
         credentials,

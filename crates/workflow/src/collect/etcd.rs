@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use etcdha_clients::etcd::{
-    ClusterAccess, ClusterError, ClusterView, Connection, MemberView, Versions, observe_all,
-    observe_all_settled, observe_settled, v2_contents,
+    ClusterAccess, Connection, Versions, observe_all, observe_all_settled, observe_settled,
+    v2_contents,
 };
 use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_host::tls_probe;
 use etcdha_inventory::{EtcdDetails, Fact, Inventory, Part};
+use etcdha_model::etcd::{ClusterError, ClusterView, MemberView};
 use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision, Scheme};
 use etcdha_pki::inspect::CertificateFacts;
 use futures_util::future::join_all;

@@ -12,7 +12,7 @@ use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Access, Fact, HostFacts, Inventory, JobRun, Part, PortSecurity};
 use etcdha_model::{EtcdUrl, MemberSpec, MetricValues, Role};
 use etcdha_pki::inspect::first_certificate;
-use etcdha_plan::SetDrained;
+use etcdha_steps::SetDrained;
 use jiff::Timestamp;
 
 use super::{Collector, installed, member_host, next_start, pods, remains, schedules, trouble};

@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_host::stat;
 use etcdha_inventory::{Fact, InstalledMember};
 use etcdha_model::MemberSpec;
-use etcdha_plan::{FileExpectation, Supervisor};
+use etcdha_steps::{FileExpectation, Supervisor};
 
 use crate::Cluster;
 use crate::hosts::installed::locate_member;

@@ -3,11 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use etcdha_clients::apiserver::{ApiAccess, ApiError, KubeadmConfigMap, NodeState};
+use etcdha_clients::apiserver::{ApiAccess, ApiError, KubeadmConfigMap, node_state};
 use etcdha_inventory::{Fact, KubernetesView, Part};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{ClusterSpec, Topology};
-use etcdha_plan::{CredentialFiles, SetKubeadmState, UpdateKubeadmConfig};
+use etcdha_steps::{CredentialFiles, SetKubeadmState, UpdateKubeadmConfig};
 
 use super::Collector;
 use crate::Cluster;
@@ -53,7 +54,7 @@ async fn read(
         .filter(|member| spec.topology_of(member) == Topology::Stacked)
     {
         let addresses: Vec<_> = member.addresses().collect();
-        let state = NodeState::fetch(&access, member.name.as_str(), &addresses).await?;
+        let state = node_state(&access, member.name.as_str(), &addresses).await?;
         view.nodes.push((member.name.clone(), state));
     }
     // Kubelets that only run static pods register nothing.

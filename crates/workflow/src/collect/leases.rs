@@ -1,10 +1,11 @@
 //! Reads the leader election leases of the scheduler and the controller manager directly from etcd.
 
 use etcdha_clients::apiserver::Lease;
-use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection};
+use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_host::node::Node;
 use etcdha_inventory::{Fact, HeldLease, Inventory, LeaseRow, Part};
 use etcdha_model::ClientUrl;
+use etcdha_model::etcd::ClusterError;
 use jiff::Timestamp;
 
 use super::Collector;

@@ -15,7 +15,7 @@ use etcdha_host::{probe, stat, systemd};
 use etcdha_inventory::{DataDirectory, EtcdProcess, EtcdSetup, Fact, HostFacts, Part, StartFile};
 use etcdha_manifest::{EtcdService, EtcdSettings};
 use etcdha_model::{EtcdVersion, MemberSpec};
-use etcdha_plan::REMOVED;
+use etcdha_steps::REMOVED;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::Cluster;

@@ -36,8 +36,9 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::with_quick_reads;
-use etcdha_clients::etcd::{ClusterAccess, ClusterError};
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::{Fact, Inventory, Part};
+use etcdha_model::etcd::ClusterError;
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 

@@ -4,12 +4,12 @@
 
 use std::path::Path;
 
-use etcdha_clients::etcd::ClusterView;
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
 use etcdha_inventory::matching::node_of_member;
 use etcdha_inventory::{ConfigError, MemberConfig, read_pod};
 use etcdha_manifest::bootstrap::{Bootstrap, FORCE_VARIABLE, forces_new_cluster};
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{MemberId, MemberSpec};
 use etcdha_planner::guards::next_start::FORCE_RULE;

@@ -12,7 +12,7 @@ use etcdha_inventory::{
 use etcdha_manifest::kubeadm::server_of;
 use etcdha_model::{Host, file_text};
 use etcdha_pki::inspect::{CertificateFacts, covers, signed_by};
-use etcdha_plan::certificate_file::chains;
+use etcdha_steps::certificate_file::chains;
 use zeroize::Zeroizing;
 
 use super::{Collector, hosts, schedules};

@@ -1,10 +1,10 @@
 //! Reads the manifests, processes and logs of a master's control plane.
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use etcdha_engine::{is_lost, logged_by_pod};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, pod_log};
 use etcdha_host::{stat, systemd};
@@ -13,7 +13,7 @@ use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::pod::StaticPod;
-use etcdha_plan::{KUBELET_CONF, is_lost, logged_by_pod};
+use etcdha_steps::KUBELET_CONF;
 
 use crate::hosts::kubelet::KUBELET_CERTIFICATE;
 use crate::hosts::pod_files::lacking_files;

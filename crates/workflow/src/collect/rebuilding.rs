@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_host::tcp::probe;
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::backup_files::{is_foreign_manifest, signer_in};
 use etcdha_inventory::rebuilding::{FormerPort, KeptMaster, MemberDirectories, Rebuilding};
 use etcdha_inventory::restoring::MemberTarget;
 use etcdha_inventory::{Fact, Inventory, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::ComponentPod;
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{EtcdUrl, Host, NodeName, file_text};
-use etcdha_plan::OwnerIds;
 use etcdha_planner::commands::restore::rebuild::{
     PathsToExamine, RebuildRequest, former_ports, member_restore, restored_members,
 };
+use etcdha_steps::OwnerIds;
 use futures_util::future::join_all;
 
 use crate::Cluster;

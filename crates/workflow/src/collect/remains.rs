@@ -1,31 +1,33 @@
 //! Reads what is left on the host of a member or a master.
 
-use crate::hosts::files::if_readable;
-use etcdha_inventory::backup_files::{ETCD_MANIFEST, KUBELET_CONFIG};
-use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir};
-use etcdha_planner::loss::data::SIBLING_INFIX;
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::{data_damage, is_lost};
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::data_search::data_directories;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{DataDirState, Node};
+use etcdha_host::node::Node;
 use etcdha_host::{stat, systemd};
+use etcdha_inventory::backup_files::{ETCD_MANIFEST, KUBELET_CONFIG};
+use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir};
 use etcdha_inventory::remains::{
     FoundData, Installation, MasterRemains, MemberData, MemberRemains, RebuildMarker, Remains,
     RunningProgram, StartFiles, marker_location,
 };
 use etcdha_inventory::{EtcdSetup, Fact, HostFacts};
 use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::host::DataDirState;
 use etcdha_model::{MemberSpec, Role};
-use etcdha_plan::{KUBELET_CONF, KubeadmInit, KubeadmJoin, SET_ASIDE, data_damage, is_lost};
 use etcdha_planner::credentials::ADMIN_CONF;
+use etcdha_planner::loss::data::SIBLING_INFIX;
 use etcdha_planner::loss::lost_files::KUBECONFIGS;
+use etcdha_steps::{KUBELET_CONF, KubeadmInit, KubeadmJoin, SET_ASIDE};
 
 use super::pods::present_and_missing;
 use crate::Cluster;
 use crate::hosts::etcd_service;
 use crate::hosts::etcd_setup::pod::{self, FoundEtcd};
+use crate::hosts::files::if_readable;
 use crate::hosts::host_files::presence;
 use crate::hosts::pod_files::lacking_files;
 

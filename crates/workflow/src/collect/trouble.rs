@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use etcdha_engine::{client_writes, data_damage, etcd_failure};
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, pod_log};
@@ -10,7 +11,6 @@ use etcdha_host::{probe, stat, systemd};
 use etcdha_inventory::{CertificateFault, EtcdSetup, Fact, HostFacts, Trouble};
 use etcdha_model::{Host, MemberSpec, Scheme, Topology};
 use etcdha_pki::inspect::{certificates, covers, first_certificate};
-use etcdha_plan::{client_writes, data_damage, etcd_failure};
 use jiff::Timestamp;
 
 use super::member_host;

@@ -9,14 +9,14 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::MemberInfo;
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{Host, Hosts, containerd, probe, stat};
 use etcdha_manifest::pod::StaticPod;
+use etcdha_model::etcd::MemberInfo;
 use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, KubernetesVersion, MemberSpec, Topology};
-use etcdha_plan::BootstrapKubelet;
+use etcdha_steps::BootstrapKubelet;
 use serde_json::json;
 
 use super::error::InitError;

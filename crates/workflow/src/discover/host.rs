@@ -11,8 +11,8 @@ use etcdha_manifest::pod::StaticPod;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, NodeName, PairFiles};
 use etcdha_pki::CertificateKind;
-use etcdha_plan::REMOVED;
 use etcdha_planner::credentials::ADMIN_CONF;
+use etcdha_steps::REMOVED;
 
 use super::certificates::{
     adopt_ca, adopt_leaves, count_certificates, drop_names_of_others, share_common_names,

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterView, Credentials, MemberInfo, observe_all};
+use etcdha_clients::etcd::{Credentials, observe_all};
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::node::members_in;
 use etcdha_host::probe::resolve;
 use etcdha_host::{Host, HostPath, Hosts, parallel_map};
 use etcdha_inventory::matching::MatchBy;
-use etcdha_model::{ClusterSpec, MemberId, MemberSpec, Scheme, Topology};
-use etcdha_model::{EtcdSpec, EtcdUrl};
+use etcdha_model::etcd::{ClusterView, MemberInfo};
+use etcdha_model::{ClusterSpec, EtcdSpec, EtcdUrl, MemberId, MemberSpec, Scheme, Topology};
 
 use super::damaged::read_sound;
 use super::host::HostReading;
@@ -176,7 +176,7 @@ pub(super) async fn observe_without_flags(
         .await
         .map_err(|error| error.to_string())?;
     if view.foreign().next().is_some() {
-        return Err(view.several_clusters(&access).to_string());
+        return Err(view.several_clusters(&access.endpoints).to_string());
     }
     Ok(view)
 }

@@ -1,7 +1,8 @@
 //! Connects to etcd with a cluster file that was just made, to find out whether the file works.
 
-use etcdha_clients::etcd::{Credentials, MemberView, Rejection};
+use etcdha_clients::etcd::Credentials;
 use etcdha_host::parallel_map;
+use etcdha_model::etcd::{MemberView, Rejection};
 
 use super::other_members::observe_without_flags;
 use crate::Cluster;

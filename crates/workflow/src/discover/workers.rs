@@ -1,7 +1,8 @@
 //! Finds the workers of a cluster among its Node objects.
 
-use etcdha_clients::apiserver::{ListedNode, list_nodes};
+use etcdha_clients::apiserver::list_nodes;
 use etcdha_inventory::matching::is_node_of;
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ClusterSpec, MemberSpec, Role};
 
 use crate::Cluster;

@@ -13,7 +13,7 @@ use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_manifest::frontend::{is_ours, render_proxy_unit};
 use etcdha_manifest::proxy_pod::ProxyProgram;
 use etcdha_model::{MemberSpec, NodeName, OutsideProxy, RefusalId, Role, Sha256, hex};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, FileExpectation, InstallService, PackageManager, ReloadService, SetService, Step,
     Target, VerifyOneOwner, WriteFile,
 };

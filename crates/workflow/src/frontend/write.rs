@@ -10,7 +10,7 @@ use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
 use etcdha_model::request::Query;
 use etcdha_model::{MemberSpec, RefusalId, advice, file_bytes};
-use etcdha_plan::{Action, FileExpectation, Plan, Step, Target, WriteFile};
+use etcdha_steps::{Action, FileExpectation, Plan, Step, Target, WriteFile};
 
 use super::files::{
     CONFIG_DIR, FrontendKind, HOSTS, NodeFile, NodeRequest, ProxyKind, ProxyRequest, files, hosts,

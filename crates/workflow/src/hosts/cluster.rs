@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
 
+use etcdha_engine::Context;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, Hosts, parallel_map};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, node_path};
-use etcdha_plan::{Context, Plan};
+use etcdha_steps::Plan;
 
 use super::ca_location::{CaFallback, fall_back_to_copy};
 use super::files::operator_node;

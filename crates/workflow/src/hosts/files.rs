@@ -8,7 +8,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
 use etcdha_manifest::kubeadm::{KubeconfigServerError, server_of};
 use etcdha_model::{Endpoint, Sha256, hex};
-use etcdha_plan::{Action, RemoveFile, Target};
+use etcdha_steps::{Action, RemoveFile, Target};
 use zeroize::Zeroizing;
 
 /// The reason for not editing a non-UTF-8 manifest, which the kubelet may still accept.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use etcdha_engine::load_credentials;
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, find_service};
 use etcdha_host::stat;
@@ -13,14 +14,14 @@ use etcdha_manifest::proxy_variables::is_proxy_variable;
 use etcdha_model::file_text;
 use etcdha_model::systemd::Service;
 use etcdha_pki::inspect::first_certificate;
-use etcdha_plan::{CredentialFiles, KUBELET_CONF};
 use etcdha_planner::commands::apply::kubelet::{BYPASS_DROP_IN, ENVIRONMENT_DROP_IN};
+use etcdha_steps::{CredentialFiles, KUBELET_CONF};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::hosts::files::{environment_of, removal};
 
 /// The client certificate that the kubelet of a node which has joined renews by itself.
-pub(crate) const KUBELET_CERTIFICATE: &str = etcdha_plan::BootstrapKubelet::CERTIFICATE;
+pub(crate) const KUBELET_CERTIFICATE: &str = etcdha_steps::BootstrapKubelet::CERTIFICATE;
 
 /// A certificate from the controller manager is valid from this long before it was signed
 /// (`Backdate` in Kubernetes' `pkg/controller/certificates/signer/signer.go`).
@@ -91,7 +92,7 @@ pub(crate) fn service(node: &Node) -> Result<Service, FileError> {
 }
 
 /// Returns the steps that remove etcdha's drop-ins from a host.
-pub(crate) fn drop_in_removals(node: &Node) -> Result<Vec<etcdha_plan::Action>, FileError> {
+pub(crate) fn drop_in_removals(node: &Node) -> Result<Vec<etcdha_steps::Action>, FileError> {
     let removals = [BYPASS_DROP_IN, ENVIRONMENT_DROP_IN].map(|path| removal(node, path.as_ref()));
     removals.into_iter().filter_map(Result::transpose).collect()
 }
@@ -119,6 +120,8 @@ fn client_certificate(node: &Node) -> Option<Vec<u8>> {
         on: node.name.to_string(),
         path: KUBELET_CONF.into(),
     };
-    let (pem, _) = kubeconfig.load(std::slice::from_ref(node)).ok()?.identity?;
+    let (pem, _) = load_credentials(&kubeconfig, std::slice::from_ref(node))
+        .ok()?
+        .identity?;
     Some(pem)
 }

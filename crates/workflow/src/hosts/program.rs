@@ -11,7 +11,7 @@ use etcdha_host::node::Node;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_host::{program, systemd};
 use etcdha_model::{NodeName, RefusalId};
-use etcdha_plan::InstallProgram;
+use etcdha_steps::InstallProgram;
 
 use crate::Refusal;
 

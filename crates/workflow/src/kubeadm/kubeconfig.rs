@@ -7,6 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::{ApiAccess, Credentials, ensure_ready};
+use etcdha_engine::load_credentials;
 use etcdha_host::Hosts;
 use etcdha_inventory::matching::endpoint_owner;
 use etcdha_model::{ApiserverUrl, Endpoint, Host, KeyAlgorithm, RefusalId};
@@ -160,7 +161,7 @@ fn issue(
     master: &etcdha_host::node::Node,
     validity: SignedDuration,
 ) -> Result<(Credentials, serde_json::Value, Timestamp), Box<dyn std::error::Error>> {
-    let admin = admin_conf(&master.name).load(std::slice::from_ref(master))?;
+    let admin = load_credentials(&admin_conf(&master.name), std::slice::from_ref(master))?;
     let (certificate, _) = admin
         .identity
         .as_ref()

@@ -6,9 +6,9 @@ use std::time::Duration;
 use etcdha_host::files::FileError;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_model::{ClusterSpec, NodeName, RefusalId, Topology, counted, without_secret};
-use etcdha_plan::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 use etcdha_planner::kubeadm_config::unread;
 use etcdha_planner::member_files::etcd_manifest;
+use etcdha_steps::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 
 use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
 use crate::collect::observe_kubernetes;
@@ -120,7 +120,7 @@ fn ensure_moved(spec: &ClusterSpec, observed: &Observed) -> Result<(), Refusal> 
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::CredentialFiles;
+    use etcdha_steps::CredentialFiles;
 
     use super::*;
 

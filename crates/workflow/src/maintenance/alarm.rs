@@ -1,14 +1,12 @@
 //! Collects the facts for `alarm list` and `alarm disarm`.
 
-use etcdha_clients::etcd::{
-    Alarm, ClusterAccess, ClusterError, ClusterView, Connection, observe_settled,
-    verify_consistency,
-};
+use etcdha_clients::etcd::{ClusterAccess, Connection, observe_settled, verify_consistency};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::ClusterSpec;
-use etcdha_plan::Plan;
+use etcdha_model::etcd::{Alarm, ClusterError, ClusterView};
 use etcdha_planner::commands::{self, alarm};
 use etcdha_planner::{Options, Request};
+use etcdha_steps::Plan;
 use jiff::Timestamp;
 
 use crate::ObserveError;

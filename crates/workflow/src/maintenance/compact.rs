@@ -2,9 +2,9 @@
 
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_inventory::{Fact, History};
-use etcdha_plan::Plan;
 use etcdha_planner::request::Compaction;
 use etcdha_planner::{Options, Request, commands};
+use etcdha_steps::Plan;
 
 use crate::collect::{Purpose, Sources, collect};
 use crate::{Cluster, ObserveError};

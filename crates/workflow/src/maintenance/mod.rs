@@ -6,16 +6,17 @@
 pub mod alarm;
 pub mod compact;
 
-use etcdha_planner::commands::release::{is_repair, is_repair_due};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError};
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::{Inventory, Part};
-use etcdha_plan::{Action, Plan, Receipt};
+use etcdha_model::etcd::ClusterError;
+use etcdha_planner::commands::release::{is_repair, is_repair_due};
 use etcdha_planner::commands::{self, enable_tls};
 use etcdha_planner::rolling::RollingCluster;
 use etcdha_planner::{Options, Request};
+use etcdha_steps::{Action, Plan, Receipt};
 
 use crate::collect::{Purpose, Sources, collect};
 use crate::{Cluster, ObserveError};

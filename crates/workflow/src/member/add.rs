@@ -2,16 +2,18 @@
 
 use std::path::Path;
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterView, Quorum};
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::wait_until_published;
 use etcdha_host::node::Node;
 use etcdha_inventory::joining::CaFileState;
 use etcdha_inventory::{Fact, Inventory, Part};
 use etcdha_manifest::bootstrap::Bootstrap;
 use etcdha_model::ClientUrl;
+use etcdha_model::etcd::{ClusterView, Quorum};
 use etcdha_pki::CertificateAuthority;
-use etcdha_plan::{Action, ClusterRecord, Plan, Receipt, WaitPublished};
 use etcdha_planner::commands::add;
 use etcdha_planner::guards::known::require_cluster;
+use etcdha_steps::{Action, ClusterRecord, Plan, Receipt, WaitPublished};
 
 use super::expected::Expected;
 use crate::collect::{Sources, add_surroundings, collect, joining};
@@ -48,7 +50,7 @@ pub(crate) async fn observe(
     let predicted = expected.predict(found.clone());
     let view = require_cluster(&predicted)?.1.clone();
     if view.foreign().next().is_some() {
-        return Err(view.several_clusters(access).into());
+        return Err(view.several_clusters(&access.endpoints).into());
     }
     let mut access = access.with_endpoints(expected.live_endpoints(spec, &view));
     let (mut joining, authority) =
@@ -138,7 +140,7 @@ pub(crate) fn was_restarting(request: &MemberAddRequest) -> bool {
 async fn await_interrupted_restart(request: &MemberAddRequest, access: &ClusterAccess) {
     if let Some((node, wait)) = interrupted_restart(&request.spec, &request.receipts) {
         // If the member does not come back, preflight reports that.
-        let _ = wait.wait(access, &node, &drop).await;
+        let _ = wait_until_published(&wait, access, &node, &drop).await;
     }
 }
 

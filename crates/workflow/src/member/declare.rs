@@ -5,8 +5,8 @@ use std::path::Path;
 use etcdha_host::{files, stat};
 use etcdha_manifest::member_lists::with_new_member;
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId};
-use etcdha_plan::{Action, FileExpectation, Plan, WriteFile};
 use etcdha_planner::commands::issue::local_step;
+use etcdha_steps::{Action, FileExpectation, Plan, WriteFile};
 
 use crate::config::writable::ensure_writable;
 use crate::{ObserveError, Refusal};

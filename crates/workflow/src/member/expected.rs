@@ -1,11 +1,11 @@
 //! What the earlier phases of a command are going to change, so that later ones can be checked
 //! before anything is changed.
 
-use etcdha_clients::etcd::ClusterView;
 use etcdha_inventory::Inventory;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClientUrl, ClusterSpec, NodeName};
-use etcdha_plan::{Action, Step};
 use etcdha_planner::simulator::predict;
+use etcdha_steps::{Action, Step};
 
 use crate::collect::Purpose;
 

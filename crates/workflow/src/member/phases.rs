@@ -4,12 +4,14 @@
 
 use std::path::PathBuf;
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterView};
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::{Context, Events};
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{MemberSpec, counted};
-use etcdha_plan::{Action, Context, Events, Plan, Step};
 use etcdha_planner::commands::add::two_voters_note;
 use etcdha_planner::commands::remove::RemoveSummary;
 use etcdha_planner::{Request, commands};
+use etcdha_steps::{Action, Plan, Step};
 
 use super::add::{self, AddSummary};
 use super::expected::Expected;

@@ -1,10 +1,11 @@
 //! Collects the inventory for `member remove`, as it will be after the phases before it.
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterView};
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::files::FileError;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::repointing::{Repointing, Serving};
 use etcdha_inventory::{Fact, Inventory, Part, PendingRemovals};
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{MemberSpec, Role};
 use etcdha_planner::commands::remove::{self, Leaving};
 use etcdha_planner::commands::{replace, size};
@@ -73,7 +74,7 @@ pub(super) fn collect_for_removal(
         .foreign()
         .any(|other| explain(spec, view, &earlier, other).is_none())
     {
-        return Err(view.several_clusters(access).into());
+        return Err(view.several_clusters(&access.endpoints).into());
     }
     Ok(inventory)
 }

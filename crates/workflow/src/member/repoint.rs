@@ -4,10 +4,10 @@ use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
 use etcdha_model::request::Query;
-use etcdha_plan::Plan;
 use etcdha_planner::commands::repoint;
 use etcdha_planner::examine::next_start;
 use etcdha_planner::request::{RepointRequest, ServerSelection};
+use etcdha_steps::Plan;
 use jiff::Timestamp;
 
 use super::add::{self, AddObservation};

@@ -2,9 +2,9 @@
 
 use etcdha_clients::etcd::{ClusterAccess, observe_settled};
 use etcdha_inventory::Part;
-use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::matching::MatchBy;
 use etcdha_model::MemberSpec;
+use etcdha_model::etcd::MemberView;
 use etcdha_planner::Request;
 use etcdha_planner::commands::add::is_restart_due;
 use etcdha_planner::commands::replace;

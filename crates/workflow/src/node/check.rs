@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, facts, listeners};
+use etcdha_host::node::check::{CheckedHost, Roles, evaluate, facts, listeners};
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{Host, parallel_map, stat};
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
+use etcdha_model::host::{Finding, Rule};
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity};
 

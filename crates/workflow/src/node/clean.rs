@@ -7,17 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use etcdha_host::kernel::KernelChange;
 use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE, swap_drop_ins};
 use etcdha_host::{files, parallel_map, stat, sysctl};
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
+use etcdha_model::host::KernelChange;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted, file_text};
-use etcdha_plan::{
+use etcdha_planner::member_files::etcd_manifest;
+use etcdha_steps::{
     Action, ChangeKernel, CleanFrontend, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt,
     RemoveFile, WriteFile,
 };
-use etcdha_planner::member_files::etcd_manifest;
 
 use super::check::NodeCheckError;
 use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
@@ -281,7 +281,7 @@ fn revert_file(path: &str, mode: u32, found: &[u8]) -> Result<Option<Action>, Ho
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::StepState;
+    use etcdha_steps::StepState;
     use jiff::Timestamp;
 
     use super::*;

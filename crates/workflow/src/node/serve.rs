@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 
+use etcdha_engine::AgentState;
 use etcdha_host::remote;
-use etcdha_plan::AgentState;
 
 use crate::ssh::{MARKER, SERVES};
 

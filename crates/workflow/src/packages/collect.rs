@@ -9,16 +9,16 @@ use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use etcdha_engine::Progress;
 use etcdha_formats::packages::{
     Digesting, Entry, ImageArchive, Index, PackageFile, PackagesError, image_name,
 };
 use etcdha_host::bulk::{Download, PART_BYTES};
-use etcdha_host::containerd::Exported;
+use etcdha_host::containerd::{self, Exported};
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::HOST_STATE;
-use etcdha_host::{Host, HostPath, containerd, kubeadm, program, stat, systemd};
+use etcdha_host::{Host, HostPath, kubeadm, program, stat, systemd};
+use etcdha_model::host::HOST_STATE;
 use etcdha_model::{KubernetesVersion, RefusalId};
-use etcdha_plan::Progress;
 
 use super::observe::architecture_of;
 use super::open::refusal;

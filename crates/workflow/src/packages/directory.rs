@@ -7,6 +7,7 @@ use std::io::{self, BufReader};
 use std::path::Path;
 use std::sync::Arc;
 
+use etcdha_engine::Progress;
 use etcdha_formats::packages::{
     Contents, Digesting, ELF_HEADER_BYTES, Entry, INDEX, ImageArchive, Index, MAX_ENTRIES,
     PackageFile, PackagesError, Place, architecture, image_names,
@@ -14,7 +15,6 @@ use etcdha_formats::packages::{
 use etcdha_host::files;
 use etcdha_host::stat::{self, FileKind, FileStat};
 use etcdha_model::KubernetesVersion;
-use etcdha_plan::Progress;
 
 use super::open::refusal;
 use super::{Packages, Reporting, failed};

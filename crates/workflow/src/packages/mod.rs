@@ -21,12 +21,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use collect::{CollectRequest, collect};
+use etcdha_engine::Progress;
 pub use etcdha_formats::packages::Index;
 use etcdha_formats::packages::{Contents, Entry};
 use etcdha_host::files::FileError;
 use etcdha_host::{interrupt, scratch};
 use etcdha_model::KubernetesVersion;
-use etcdha_plan::Progress;
 pub use observe::{ObservedHost, observe};
 pub use open::{Source, open};
 pub(crate) use plan::ensure_images;
@@ -65,7 +65,7 @@ impl Packages {
         names.map(String::as_str)
     }
 
-    /// The value for [`etcdha_plan::Context::packages`].
+    /// The value for [`etcdha_engine::Context::packages`].
     pub fn contents(&self) -> Arc<Contents> {
         Arc::clone(&self.contents)
     }

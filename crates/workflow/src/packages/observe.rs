@@ -8,7 +8,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{Host, containerd, kubeadm, parallel_map, program, stat, systemd};
 use etcdha_model::{MemberSpec, NodeName, RefusalId};
-use etcdha_plan::KUBELET_CONF;
+use etcdha_steps::KUBELET_CONF;
 
 use super::{KUBELET_UNIT, Packages, RUNTIME_UNIT};
 use crate::hosts::identity;

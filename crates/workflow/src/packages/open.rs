@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use etcdha_clients::download::{DownloadUrl, download};
+use etcdha_engine::Progress;
 use etcdha_formats::packages::{self, Digesting, PackagesError};
 use etcdha_host::{files, stat};
 use etcdha_model::request::SetupRequest;
 use etcdha_model::{RefusalId, advice};
-use etcdha_plan::Progress;
 
 use super::{Packages, Reporting, directory, failed, spool};
 use crate::{ObserveError, Refusal};

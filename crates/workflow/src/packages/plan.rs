@@ -6,7 +6,7 @@ use std::path::Path;
 use etcdha_formats::packages::{ImageArchive, Index, image_name};
 use etcdha_model::request::SetupRequest;
 use etcdha_model::{RefusalId, advice, bytes, counted};
-use etcdha_plan::{Action, EnableUnit, FileToInstall, ImportImages, InstallFiles, Plan};
+use etcdha_steps::{Action, EnableUnit, FileToInstall, ImportImages, InstallFiles, Plan};
 
 use super::observe::{ObservedHost, PLACES, Runtime};
 use super::{KUBELET_UNIT, Packages, RUNTIME_UNIT};

@@ -3,11 +3,11 @@
 use std::io::{self, BufWriter};
 use std::path::Path;
 
+use etcdha_engine::Progress;
 use etcdha_formats::packages::{self, Entry};
 use etcdha_host::staged::StagedFile;
 use etcdha_host::{program, stat};
 use etcdha_model::RefusalId;
-use etcdha_plan::Progress;
 
 use super::{Packages, Reporting, failed};
 use crate::{ObserveError, Refusal};

@@ -1,5 +1,5 @@
 use etcdha_formats::packages::{ImageArchive, PackageFile};
-use etcdha_plan::DependsOn;
+use etcdha_steps::DependsOn;
 
 use super::observe::Runtime;
 use super::*;

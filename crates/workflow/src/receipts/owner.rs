@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use etcdha_model::{EtcdUrl, Host};
-use etcdha_plan::{Action, ClusterRecord, MakeLeaves, Receipt, Step, Target};
+use etcdha_steps::{Action, ClusterRecord, MakeLeaves, Receipt, Step, Target};
 use serde_json::Value;
 
 /// The cluster that a receipt belongs to.
@@ -131,8 +131,10 @@ fn nodes(step: &Step) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::{AddLearner, CopyCrl, VerifyMembers};
-    use etcdha_plan::{FileExpectation, JoinTarget, MemberRecord, Plan, RemoveSnapshot, WriteFile};
+    use etcdha_steps::{
+        AddLearner, CopyCrl, FileExpectation, JoinTarget, MemberRecord, Plan, RemoveSnapshot,
+        VerifyMembers, WriteFile,
+    };
     use jiff::Timestamp;
 
     use super::*;

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use etcdha_inventory::PendingRemovals;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
-use etcdha_plan::{Action, ClusterRecord, Receipt, RestoredCluster};
 use etcdha_planner::commands::replace;
+use etcdha_steps::{Action, ClusterRecord, Receipt, RestoredCluster};
 
 use super::owner::is_for_other_cluster;
 use super::store::read_all;

@@ -6,16 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use etcdha_clients::etcd::{ClusterAccess, MemberInfo, Membership};
+use etcdha_clients::etcd::{ClusterAccess, Membership};
 use etcdha_host::files::FileError;
-use etcdha_host::node::{DataDirState, Node};
+use etcdha_host::node::Node;
+use etcdha_model::etcd::MemberInfo;
+use etcdha_model::host::DataDirState;
 use etcdha_model::{ClusterSpec, Host, MemberSpec};
 use etcdha_pki::inspect::first_certificate;
-use etcdha_plan::{
+use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
+use etcdha_steps::{
     Action, AddLearner, InstallCa, MakeLeaves, MakeRequests, Outcome, Receipt, ReplacedFile,
     Reversibility, Step, StepRecord, StepState, Target,
 };
-use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
 use jiff::Timestamp;
 
 use crate::Cluster;

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::{ReceiptError, load_receipt, load_trusted_receipt, store_receipt};
 use etcdha_host::node::receipts_on;
-use etcdha_plan::Plan;
-use etcdha_plan::RunResult;
-
 use etcdha_host::records::digests;
 use etcdha_host::{Host, HostPath, Hosts, files, machine, parallel_map, trust};
-use etcdha_plan::{Receipt, ReceiptError, StepRecord, Target};
+use etcdha_steps::{Plan, Receipt, RunResult, StepRecord, Target};
 
 /// How many of a host's newest receipts are usually fetched. Nobody undoes older ones.
 pub const MAX_FETCHED: usize = 30;
@@ -45,7 +43,7 @@ pub fn read_all(directory: &Path) -> Result<Listing, ReceiptError> {
     let mut listing = Listing::default();
     for name in names {
         let path = directory.join(name);
-        match Receipt::load_trusted(&path) {
+        match load_trusted_receipt(&path) {
             Ok(receipt) => listing.receipts.push(FoundReceipt { path, receipt }),
             Err(error @ ReceiptError::InsecurePermissions(_)) => return Err(error),
             Err(error) => listing.damaged.push(error),
@@ -103,7 +101,7 @@ pub fn fetch(hosts: &Hosts, directory: &Path, newest: usize) -> Result<Vec<PathB
                 continue;
             }
             let (path, remote) = (directory.join(&name), remote_dir.join(&name));
-            let receipt = match Receipt::load(&remote) {
+            let receipt = match load_receipt(&remote) {
                 Ok(receipt) => receipt,
                 Err(error) => {
                     tracing::warn!("skipped: {error}");
@@ -111,7 +109,7 @@ pub fn fetch(hosts: &Hosts, directory: &Path, newest: usize) -> Result<Vec<PathB
                 }
             };
             let own = if known.contains_key(&name) {
-                Receipt::load(&path).ok()
+                load_receipt(&path).ok()
             } else {
                 None
             };
@@ -119,7 +117,7 @@ pub fn fetch(hosts: &Hosts, directory: &Path, newest: usize) -> Result<Vec<PathB
                 continue;
             };
             files::ensure_dir(directory, 0o700)?;
-            receipt.store(&path)?;
+            store_receipt(&receipt, &path)?;
             known.insert(name, digest);
             written.push(path);
         }
@@ -189,8 +187,7 @@ pub fn remove_temp_files(directory: &Path) {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::VerifyMembers;
-    use etcdha_plan::{Action, Outcome, Plan, Step, StepState};
+    use etcdha_steps::{Action, Outcome, Plan, Step, StepState, VerifyMembers};
     use jiff::Timestamp;
 
     use super::*;
@@ -216,7 +213,7 @@ mod tests {
         assert!(list(&dir.path().join("none")).unwrap().is_empty());
         for (second, result) in [(20, None), (10, Some("done"))] {
             let receipt = receipt(second, result);
-            receipt.store(dir.path().join(receipt.file_name())).unwrap();
+            store_receipt(&receipt, dir.path().join(receipt.file_name())).unwrap();
         }
         let found = list(dir.path()).unwrap();
         let times: Vec<_> = found
@@ -263,7 +260,7 @@ mod tests {
     fn a_damaged_receipt_is_reported_and_skipped() {
         let dir = tempfile::tempdir().unwrap();
         let valid = receipt(10, None);
-        valid.store(dir.path().join(valid.file_name())).unwrap();
+        store_receipt(&valid, dir.path().join(valid.file_name())).unwrap();
         files::write_atomic(dir.path().join("x.json"), b"{}", 0o600).unwrap();
         let listing = read_all(dir.path()).unwrap();
         assert_eq!(listing.receipts.len(), 1);
@@ -276,7 +273,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let valid = receipt(10, None);
         let path = dir.path().join(valid.file_name());
-        valid.store(&path).unwrap();
+        store_receipt(&valid, &path).unwrap();
         for (path, mode) in [(path.as_path(), 0o666), (dir.path(), 0o777)] {
             files::change_mode(path, mode).unwrap();
             let error = read_all(dir.path()).unwrap_err();

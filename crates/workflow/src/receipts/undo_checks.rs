@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use etcdha_engine::{undone_path, writes_since};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{Hosts, probe};
+use etcdha_host::{Hosts, probe, tcp};
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{EtcdUrl, Host, RefusalId, counted};
-use etcdha_plan::{Action, Receipt, Step, StepRecord, Target};
+use etcdha_steps::{Action, Receipt, Step, StepRecord, Target};
 
 use super::rollback::Rollback;
 use crate::hosts::etcd_setup::unit::flag_in_file;
@@ -173,7 +174,7 @@ pub fn writes_to_restored_data(
     {
         if let Action::SwapData(swap) = &step.action
             && let Some(node) = node_of(spec, step.on.name())
-            && let Some(writes) = swap.writes_since(&node)?
+            && let Some(writes) = writes_since(swap, &node)?
         {
             let count = counted(usize::try_from(writes.count).unwrap_or(usize::MAX), "write");
             let lost = match writes.count {
@@ -184,7 +185,7 @@ pub fn writes_to_restored_data(
             warnings.push(format!(
                 "{}: the cluster loses {lost} made since the restore. That data is kept in {}",
                 step.on,
-                swap.data_dir.undone(&node)?.display()
+                undone_path(&swap.data_dir, &node)?.display()
             ));
         }
     }

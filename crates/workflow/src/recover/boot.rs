@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, Cursor};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection};
+use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::datadir::bolt::{Image, ReadAt, Writer};
 use etcdha_formats::datadir::schema::BucketName;
 use etcdha_formats::datadir::wal::{Effect, Replay, SEGMENT_NAME};
@@ -18,6 +18,7 @@ use etcdha_host::scratch_dir::ScratchDir;
 use etcdha_host::staged_dir::{create_file, make_dir};
 use etcdha_host::stat;
 use etcdha_model::ClientUrl;
+use etcdha_model::etcd::ClusterError;
 use etcdha_planner::commands::recover::history::{History, databases};
 use tokio::time::{sleep, timeout};
 

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::ReceiptError;
 use etcdha_host::files::FileError;
 use etcdha_host::stat;
 use etcdha_model::ClusterSpec;
-use etcdha_plan::{ClusterRecord, Receipt, ReceiptError};
+use etcdha_steps::{ClusterRecord, Receipt};
 
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::list;

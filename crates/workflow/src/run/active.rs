@@ -2,12 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::{Context, Events, Failure, Journal, apply_phase};
 use etcdha_host::lock::RunLock;
 use etcdha_host::locked;
-use etcdha_plan::{
-    Context, Events, Failure, Journal, Outcome, Plan, Receipt, Request, RunResult, Step,
-    apply_phase,
-};
+use etcdha_host::machine;
+use etcdha_steps::{Outcome, Plan, Receipt, Request, RunResult, Step};
 use jiff::Timestamp;
 
 use super::{Run, RunError, Scope};
@@ -46,6 +45,7 @@ impl Run {
         let directory = std::env::current_dir().unwrap_or_default();
         let arguments = self.invocation.arguments.clone();
         let mut receipt = Receipt::new(plan, arguments, directory, Timestamp::now());
+        receipt.machine = Some(machine::name()).filter(|name| !name.is_empty());
         receipt.request = Some(Request {
             targets: targets.unwrap_or_else(|| self.named_members()),
             ..self.invocation.request.clone()
@@ -107,7 +107,7 @@ impl ActiveRun<'_> {
         match planning.await {
             Ok(planned) => Ok((self, planned)),
             Err(error) => {
-                etcdha_plan::stop_if_interrupted().await;
+                etcdha_engine::stop_if_interrupted().await;
                 Err(self.stop(error))
             }
         }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::load_receipt;
 use etcdha_host::{HostPath, Hosts};
-use etcdha_plan::Receipt;
 
 use super::Scope;
 use crate::receipts::store::{Digests, on_hosts};
@@ -85,7 +85,7 @@ impl Baseline {
             }
         }
         // An unreadable receipt may be for any cluster.
-        let is_ours = |path: &HostPath| Receipt::load(path).map_or(true, |it| scope.is_about(&it));
+        let is_ours = |path: &HostPath| load_receipt(path).map_or(true, |it| scope.is_about(&it));
         changed.into_iter().find(is_ours).map(|path| path.shown())
     }
 
@@ -116,8 +116,9 @@ fn fingerprints(directory: &Path) -> Fingerprints {
 
 #[cfg(test)]
 mod tests {
+    use etcdha_engine::store_receipt;
     use etcdha_model::{ClusterSpec, EtcdSpec, MemberSpec, Topology};
-    use etcdha_plan::Plan;
+    use etcdha_steps::{Plan, Receipt};
     use jiff::Timestamp;
 
     use super::*;
@@ -149,7 +150,7 @@ mod tests {
             scope.record_in(&mut receipt);
             receipt.result = result.map(|text| serde_json::from_value(text.into()).unwrap());
             let path = dir.path().join("receipts").join(receipt.file_name());
-            receipt.store(&path).unwrap();
+            store_receipt(&receipt, &path).unwrap();
             path
         };
         let running = store(1, &ours, None);

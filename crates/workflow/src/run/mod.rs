@@ -17,12 +17,13 @@ use std::time::Duration;
 
 pub use active::ActiveRun;
 use baseline::Baseline;
+use etcdha_engine::{Failure, ReceiptError};
 use etcdha_host::files::FileError;
 use etcdha_host::lock::{LockError, RunLock, holder};
 use etcdha_host::trust::{InsecurePermissions, ensure_trusted};
 use etcdha_host::{Hosts, locked, machine};
 use etcdha_model::RefusalId;
-use etcdha_plan::{ClusterRecord, Failure, Plan, Receipt, ReceiptError, Request, RunResult};
+use etcdha_steps::{ClusterRecord, Plan, Receipt, Request, RunResult};
 pub use scope::Scope;
 pub use unfinished::Unfinished;
 

@@ -5,7 +5,8 @@
 //! under the same lock and in the same receipt.
 
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess};
-use etcdha_plan::{Context, Events, Outcome, Plan, Step};
+use etcdha_engine::{Context, Events};
+use etcdha_steps::{Outcome, Plan, Step};
 
 use super::{ActiveRun, RunError};
 use crate::ObserveError;

@@ -1,10 +1,11 @@
 //! The scope of a run: the locks that it takes, and the cluster that its receipt names.
 
-use etcdha_host::node::HOST_STATE;
-use etcdha_host::{HostPath, files, parallel_map};
-use etcdha_model::{ClusterSpec, Host};
-use etcdha_plan::{ClusterRecord, MemberRecord, Receipt, RestoreDataDir};
 use std::collections::BTreeSet;
+
+use etcdha_host::{HostPath, files, parallel_map};
+use etcdha_model::host::HOST_STATE;
+use etcdha_model::{ClusterSpec, Host};
+use etcdha_steps::{ClusterRecord, MemberRecord, Receipt, RestoreDataDir};
 
 use super::Run;
 use crate::receipts::owner::{Owner, owner};
@@ -140,7 +141,7 @@ fn lock_of(member: &MemberRecord) -> String {
 #[cfg(test)]
 mod tests {
     use etcdha_model::{ClusterSpec, EtcdSpec, MemberSpec, Topology};
-    use etcdha_plan::{InitialPeer, Plan, TargetDir};
+    use etcdha_steps::{InitialPeer, Plan, TargetDir};
     use jiff::Timestamp;
 
     use super::*;

@@ -1,14 +1,14 @@
 //! Finds the run that has left a cluster between two states, whoever started it and from where.
 
-use etcdha_plan::Action;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use etcdha_engine::{ReceiptError, load_receipt, load_trusted_receipt, store_receipt};
 use etcdha_host::node::receipts_on;
 use etcdha_host::{Host, HostPath, Hosts, files, parallel_map};
-use etcdha_plan::{ClusterRecord, InitPart, Receipt, ReceiptError, Request, RunResult};
 use etcdha_planner::commands::release::needs_snapshot;
+use etcdha_steps::{Action, ClusterRecord, InitPart, Receipt, Request, RunResult};
 
 use crate::receipts::owner::{Owner, owner};
 use crate::receipts::store::{Digests, concerns_hosts};
@@ -47,7 +47,7 @@ pub(super) fn find(
         }
     }
     let latest_version = |versions: BTreeMap<&str, HostPath>| {
-        let load = |path: HostPath| Some((Receipt::load(&path).ok()?, path));
+        let load = |path: HostPath| Some((load_receipt(&path).ok()?, path));
         // Whoever ends a run may have missed its last steps, so an end outranks any revision.
         // Among equals the last one wins, which is this machine's.
         let loaded = versions.into_values().rev().filter_map(load);
@@ -126,11 +126,11 @@ impl Unfinished {
         let mut written = parallel_map(hosts.connected(), |host| {
             let directory = receipts_on(&Host::Ssh(host));
             files::ensure_dir(&directory, 0o700)?;
-            closed(&self.receipt).store(directory.join(&name))
+            store_receipt(&closed(&self.receipt), directory.join(&name))
         });
         // A host's version must not replace this machine's: see `store::fetch`.
-        if let Ok(own) = Receipt::load_trusted(&local.join(&name)) {
-            written.push(closed(&own).store(local.join(&name)));
+        if let Ok(own) = load_trusted_receipt(&local.join(&name)) {
+            written.push(store_receipt(&closed(&own), local.join(&name)));
         }
         if written.iter().any(Result::is_ok) {
             return Ok(());
@@ -165,7 +165,7 @@ impl fmt::Display for Unfinished {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::{Action, MemberRecord, Plan, RemoveDir, Step, StepState};
+    use etcdha_steps::{Action, MemberRecord, Plan, RemoveDir, Step, StepState};
     use jiff::Timestamp;
 
     use super::*;
@@ -200,7 +200,7 @@ mod tests {
         let [local, remote] = [here, on_host].map(|receipts| {
             let dir = tempfile::tempdir().unwrap();
             for receipt in receipts {
-                receipt.store(dir.path().join(receipt.file_name())).unwrap();
+                store_receipt(&receipt, dir.path().join(receipt.file_name())).unwrap();
             }
             dir
         });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use etcdha_plan::{Action, Plan, PlanPhase, Step};
+use etcdha_steps::{Action, Plan, PlanPhase, Step};
 use serde::Serialize;
 
 use super::effects::{Effects, hosts_of, some_names};

@@ -1,4 +1,4 @@
-use etcdha_plan::{
+use etcdha_steps::{
     ApiClient, Compact, CopyFromMaster, CredentialFiles, DeleteNode, DrainNode, JoinPart,
     KubeadmJoin, KubeadmReset, Kubelet, SetServer, Target,
 };
@@ -33,7 +33,7 @@ fn join(node: &str, part: JoinPart) -> Step {
         config: String::new(),
         ignored_checks: Vec::new(),
         certificates_dir: "/etc/kubernetes/pki".into(),
-        patches: etcdha_plan::Transient::default(),
+        patches: etcdha_steps::Transient::default(),
         more_patches: None,
     };
     Step::new(node, Action::KubeadmJoin(Box::new(join)))

@@ -305,7 +305,7 @@ impl DrillEvents for ProgressEvents<'_> {
         self.switch_to(Some(self.output.progress(label)));
     }
 
-    fn progress(&self, progress: etcdha_plan::Progress) {
+    fn progress(&self, progress: etcdha_engine::Progress) {
         let Ok(running) = self.running.lock() else {
             return;
         };

@@ -1,17 +1,18 @@
 //! `etcdha restore` for hosts that are set up: it replaces their data.
 
-use etcdha_model::request::{Backup, WorkflowRequest};
-use etcdha_planner::commands::restore::choice::ensure_same_moment;
 use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::Context;
 use etcdha_inventory::restoring::Restoring;
 use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
-use etcdha_plan::{Action, Context, Request};
+use etcdha_planner::commands::restore::choice::ensure_same_moment;
 use etcdha_planner::commands::restore::cluster::{
     self as planner, DEFAULT_BUMP, PlannedRestore, bump_after_earlier_restores, unknown_left_out,
 };
+use etcdha_steps::{Action, Request};
 use etcdha_workflow::apply::rebuild::{Reported, wait_for_leases};
 use etcdha_workflow::collect::restoring::{ClusterRestoreRequest, observe, observe_snapshot};
 use etcdha_workflow::config::file::ClusterFile;

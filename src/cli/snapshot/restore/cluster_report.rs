@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use etcdha_engine::{Applied, load_receipt};
 use etcdha_host::stat;
 use etcdha_model::request::Query;
 use etcdha_model::{counted, shell_word};
-use etcdha_plan::{Action, Applied, Receipt, Step, StepRecord};
 use etcdha_planner::commands::restore::cluster::PlannedRestore;
 use etcdha_planner::findings::v2_keys;
+use etcdha_steps::{Action, Receipt, Step, StepRecord};
 use etcdha_workflow::apply::rebuild::Reported;
 use etcdha_workflow::collect::restoring::ClusterRestoreRequest;
 use jiff::Timestamp;
@@ -72,7 +73,7 @@ impl<'a> ClusterRestoreReport<'a> {
         applied: &Applied,
         restores: bool,
     ) -> Result<Self, CliError> {
-        let receipt = Receipt::load(&applied.receipt_path)?;
+        let receipt = load_receipt(&applied.receipt_path)?;
         let mut report = Self::unchanged(request, planned);
         report.times = restores.then(|| times(&receipt)).flatten();
         let steps = planned.plan.steps.iter();

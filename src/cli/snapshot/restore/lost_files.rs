@@ -1,15 +1,15 @@
 //! `etcdha restore` for hosts that have lost files, but not their data.
 
-use etcdha_model::request::Query;
-use etcdha_planner::commands::restore::lost_files::RepairRequest;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use etcdha_model::NodeName;
-use etcdha_plan::Receipt;
+use etcdha_model::request::Query;
 use etcdha_planner::commands::restore::choice::Goal;
+use etcdha_planner::commands::restore::lost_files::RepairRequest;
 use etcdha_planner::findings::lines;
 use etcdha_planner::loss::lost_files::{COMMAND, Losses, RepairScope};
+use etcdha_steps::Receipt;
 use etcdha_workflow::apply::rebuild::lost_files::{self, PlannedRepair};
 use etcdha_workflow::apply::verify;
 use serde::Serialize;

@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Args};
+use etcdha_engine::Context;
 use etcdha_inventory::restoring::MemberTarget;
 use etcdha_model::{EtcdVersion, NodeName, PeerUrl, SnapshotLocation};
-use etcdha_plan::Context;
 use etcdha_planner::commands::restore::member::{plan, restore_step};
 use etcdha_workflow::snapshot::restore::{ObserveError, RestoreRequest, is_done, observe};
 

@@ -1,8 +1,9 @@
 //! The report of a single-member restore.
 
+use etcdha_engine::Applied;
 use etcdha_inventory::restoring::MemberTarget;
-use etcdha_plan::{Applied, Outcome, RestoreDataDir};
 use etcdha_planner::commands::restore::member::ids;
+use etcdha_steps::{Outcome, RestoreDataDir};
 use etcdha_workflow::snapshot::restore::RestoreRequest;
 use serde::Serialize;
 

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use etcdha_engine::Context;
 use etcdha_model::request::{SetupRequest, SnapshotRequest};
 use etcdha_model::{NodeName, SnapshotLocation, parse_duration};
-use etcdha_plan::{Context, Plan};
+use etcdha_steps::Plan;
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::snapshot::schedule::{

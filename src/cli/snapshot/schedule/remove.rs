@@ -1,11 +1,12 @@
 //! `etcdha snapshot schedule remove`.
 
 use clap::Args;
+use etcdha_engine::Context;
 use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
 use etcdha_model::request::{SnapshotRequest, WorkflowRequest};
 use etcdha_model::{MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination};
-use etcdha_plan::{Context, Target};
+use etcdha_steps::Target;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use etcdha_model::host::{Finding, Rule, SyncLatency};
 use etcdha_model::request::{SetupRequest, WorkflowRequest};
 use etcdha_model::{NodeName, Severity};
 
 use super::cgroups::CgroupFacts;
 use super::facts::{NodeFacts, Roles, join_names};
 use super::kubelet::SwapPolicy;
-use super::rule::Rule;
-use crate::probe::{Clock, ConnectResult, ProbeReport, SyncLatency};
+use crate::probe::{Clock, ConnectResult, ProbeReport};
 
 /// Everything that was observed on one host.
 #[derive(Clone, Debug)]
@@ -31,9 +31,6 @@ pub struct CheckedHost {
     /// The ports it was to connect to: node, port, and what listens there.
     pub servers: Vec<(NodeName, u16, &'static str)>,
 }
-
-/// A rule that a node violates.
-pub type Finding = etcdha_model::Finding<Rule, NodeName>;
 
 /// The fsync latency that etcd recommends for its WAL disk.
 const GOOD_LATENCY: Duration = Duration::from_millis(10);

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use etcdha_model::NodeName;
+use etcdha_model::host::DataDirState;
 use etcdha_model::systemd::variables;
 
 use super::cgroups::CgroupFacts;
@@ -15,7 +16,7 @@ use super::settings::{
 use super::swap::swap_units;
 use crate::files::{self, FileError};
 use crate::kernel::swaps;
-use crate::node::{DataDirState, Node};
+use crate::node::Node;
 use crate::{stat, sysctl};
 
 /// What a host is meant to run.
@@ -313,7 +314,6 @@ pub(super) fn join_names(names: &[&NodeName]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
     use crate::node::service::tests::host_with;
 
     #[test]

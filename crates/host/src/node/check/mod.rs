@@ -7,16 +7,14 @@ mod cgroups;
 mod evaluate;
 mod facts;
 mod kubelet;
-mod rule;
 mod settings;
 mod swap;
 
 pub use cgroups::{CgroupFacts, DriverMismatch, KubeletCgroups};
-pub use evaluate::{CheckedHost, Finding, evaluate};
+pub use evaluate::{CheckedHost, evaluate};
 pub use facts::{
     MODULES_FILE, Module, NodeFacts, Roles, SETTINGS_FILE, Setting, clients, facts, listeners,
 };
 pub use kubelet::SwapPolicy;
-pub use rule::Rule;
 pub use settings::is_swap_line;
 pub use swap::{swap_drop_in, swap_drop_ins};

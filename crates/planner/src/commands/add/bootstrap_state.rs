@@ -5,11 +5,11 @@
 //! only when three members vote and were just verified, so that the others keep the quorum.
 
 use etcdha_inventory::MemberConfig;
-use etcdha_inventory::etcd::ClusterView;
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_manifest::bootstrap::{Bootstrap, EXISTING, FORCE_FLAG, STATE_FLAG};
+use etcdha_model::etcd::ClusterView;
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{Refusal, RefusalId};
-use etcdha_plan::{Action, Plan, WaitPublished};
+use etcdha_steps::{Action, Plan, WaitPublished};
 
 use super::plan::Builder;
 use super::preflight::voters_at_end;

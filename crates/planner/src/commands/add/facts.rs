@@ -1,10 +1,10 @@
 //! Takes the facts for an addition from the inventory.
 
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::joining::Joining;
 use etcdha_inventory::matching::{MatchBy, is_listed_as};
 use etcdha_inventory::{Inventory, MemberConfig};
 use etcdha_manifest::bootstrap::Bootstrap;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterId, ClusterSpec, MemberSpec, NodeName, Refusal};
 
 use super::bootstrap_state::RESTART_TIMEOUT;

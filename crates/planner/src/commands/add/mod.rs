@@ -14,12 +14,11 @@ mod services;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use etcdha_inventory::MemberConfig;
-use etcdha_inventory::etcd::ClusterView;
-use etcdha_inventory::{Inventory, Part};
+use etcdha_inventory::{Inventory, MemberConfig, Part};
 use etcdha_manifest::bootstrap::Bootstrap;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{Refusal, Topology};
-use etcdha_plan::{Action, Plan};
+use etcdha_steps::{Action, Plan};
 
 use self::facts::Facts;
 use crate::Planning;

@@ -8,13 +8,14 @@
 //! A host that an earlier run left half done is resumed from its current state.
 
 use etcdha_inventory::PairState;
-use etcdha_inventory::etcd::{MemberView, Quorum};
 use etcdha_inventory::issuance::Retained;
-use etcdha_inventory::joining::{CaFileState, DataDirState, JoiningHost};
+use etcdha_inventory::joining::{CaFileState, JoiningHost};
 use etcdha_manifest as manifest;
 use etcdha_manifest::EtcdPodConfig;
+use etcdha_model::etcd::{MemberView, Quorum};
+use etcdha_model::host::DataDirState;
 use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, advice, bytes, counted};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, AddLearner, CaTarget, CopyFromMaster, FileExpectation, InstallCa, JoinTarget,
     MakeLeaves, Plan, PrepareDataDir, Promote, Step, Target, VerifyMembers, VotersAfter,
     WaitCaughtUp, WaitStarted, WriteFile,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::joining::JoiningHost;
 use etcdha_manifest::{ClusterState, render, render_unit};
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{
     ClusterSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, MemberSpec, NodeName, Refusal, RefusalId,
     advice,

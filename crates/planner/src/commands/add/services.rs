@@ -9,10 +9,11 @@
 
 use std::path::Path;
 
-use etcdha_inventory::joining::{DataDirState, Inherited, JoiningHost};
+use etcdha_inventory::joining::{Inherited, JoiningHost};
 use etcdha_manifest as manifest;
+use etcdha_model::host::DataDirState;
 use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, advice};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, FileExpectation, JoinTarget, SetService, StartService, WaitTried, WriteFile,
 };
 

@@ -3,11 +3,11 @@
 //! Invariant: an entry removes no node that has joined after the entry first took effect, unless
 //! the operator names that node.
 
-use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal, RefusalId, advice};
-use etcdha_plan::{Action, DeleteNode, DrainNode, RecordRemoval, Step, Target};
+use etcdha_steps::{Action, DeleteNode, DrainNode, RecordRemoval, Step, Target};
 
 use crate::Planning;
 use crate::credentials::ADMIN_CONF;

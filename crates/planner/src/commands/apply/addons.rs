@@ -1,7 +1,7 @@
 //! Plans the add-ons whose files differ from what was last applied.
 
 use etcdha_inventory::nodes::ClusterNodes;
-use etcdha_plan::{Action, ApplyAddon, FileExpectation, Step};
+use etcdha_steps::{Action, ApplyAddon, FileExpectation, Step};
 
 use crate::Planning;
 use crate::credentials::ADMIN_CONF;

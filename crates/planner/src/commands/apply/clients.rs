@@ -4,7 +4,7 @@ use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_inventory::matching::endpoint_owner;
 use etcdha_inventory::nodes::{ClusterNodes, ConfigMapFacts, NODE_CA, NodeFacts};
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, ApiClient, BootstrapKubelet, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer,
     SetServer, Step, Target, WaitApi,
 };

@@ -9,7 +9,7 @@ use etcdha_inventory::nodes::{BareHosts, ClusterNodes, EtcdHost, NodeFacts};
 use etcdha_manifest::bootstrap::joining_pod;
 use etcdha_manifest::{ClusterState, render};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, Topology, advice};
-use etcdha_plan::{Action, AddLearner, FirstMember, JoinTarget, Promote, Step};
+use etcdha_steps::{Action, AddLearner, FirstMember, JoinTarget, Promote, Step};
 
 use super::external_etcd;
 use crate::Planning;

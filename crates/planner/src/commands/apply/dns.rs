@@ -1,9 +1,9 @@
 //! Plans the step that spreads cluster DNS if all its pods are on one master, as they are after
 //! `kubeadm init`. Kubernetes would move them only five minutes after that master's death.
 
-use etcdha_inventory::kubernetes::ClusterDns;
 use etcdha_inventory::nodes::ClusterNodes;
-use etcdha_plan::{Action, Plan, SpreadDns, Step, Target};
+use etcdha_model::kubernetes::ClusterDns;
+use etcdha_steps::{Action, Plan, SpreadDns, Step, Target};
 
 /// What the decision rests on.
 pub struct DnsFacts<'a> {
@@ -60,7 +60,7 @@ pub fn plan(observed: &DnsFacts<'_>, facts: &ClusterNodes) -> Plan {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_inventory::kubernetes::{DnsDeployment, Pod};
+    use etcdha_model::kubernetes::{DnsDeployment, Pod};
 
     use super::*;
 

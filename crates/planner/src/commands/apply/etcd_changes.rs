@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::image_of;
+use etcdha_model::etcd::MemberView;
 use etcdha_model::{EtcdSpec, NodeName, Refusal, RefusalId, Topology};
-use etcdha_plan::{Plan, PlanPhase, Step};
+use etcdha_steps::{Plan, PlanPhase, Step};
 
 use super::order::OrderRequest;
 use crate::commands::add::is_restart_due;

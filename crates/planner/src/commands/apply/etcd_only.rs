@@ -2,13 +2,13 @@
 //!
 //! Invariant: a cluster is created only if every host was seen, and none has had a member before.
 
-use etcdha_inventory::host_check::{Finding, Rule};
 use etcdha_inventory::nodes::EtcdHost;
+use etcdha_model::host::{Finding, Rule};
 use etcdha_model::request::{Backup, Query, SetupRequest, WorkflowRequest};
 use etcdha_model::{
     ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, RefusalId, Severity, advice,
 };
-use etcdha_plan::{Action, Receipt};
+use etcdha_steps::{Action, Receipt};
 
 use super::{external_etcd, hosts};
 
@@ -143,7 +143,7 @@ pub fn ensure_fit(violations: &[Finding]) -> Result<(), Refusal> {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_plan::Action;
+    use etcdha_steps::Action;
 
     use super::*;
     use crate::commands::apply::external_etcd::Part;

@@ -8,7 +8,7 @@ use std::path::Path;
 use etcdha_inventory::nodes::EtcdHost;
 use etcdha_manifest::{ClusterState, render_unit};
 use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, FileExpectation, PrepareDataDir, SetService, Step, Target, VerifyMembers, WriteFile,
 };
 

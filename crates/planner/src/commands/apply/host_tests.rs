@@ -1,12 +1,11 @@
 //! Tests of what `apply` and `reset` refuse because of a host.
 
 use etcdha_examples::{POD, inventory, name, spec_of, spec_with_endpoint, view};
-use etcdha_inventory::host_check::{Finding, Rule};
-use etcdha_inventory::joining::Account;
 use etcdha_inventory::nodes::{
     AbsentFacts, AbsentHost, Balancer, BareHosts, ClusterNodes, EtcdHost, NodeChecks,
 };
 use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::host::{Account, Finding, Rule};
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, Severity, Topology};
 
 use super::tests::{listed, request, stock};

@@ -1,9 +1,9 @@
 //! Refuses hosts that can't join or leave, and warns of what only the leaving ones do.
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::host_check::{Finding, Rule};
-use etcdha_inventory::kubernetes::ListedNode;
 use etcdha_inventory::nodes::{ClusterNodes, NodeChecks, NodeFacts};
+use etcdha_model::host::{Finding, Rule};
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{KubernetesVersion, MemberSpec, Refusal, RefusalId, Severity};
 
 use super::preflight::check_programs;

@@ -4,7 +4,7 @@ use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_manifest::proxy_variables::Bypass;
 use etcdha_model::systemd::{Service, ServiceFile, variables};
 use etcdha_model::{ClusterSpec, Host};
-use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_steps::{FileExpectation, WriteFile};
 
 use super::endpoint::shared_endpoint;
 use super::kubelet::{self, BYPASS_DROP_IN};

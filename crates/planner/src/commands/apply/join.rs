@@ -1,17 +1,15 @@
 //! Plans the calls of kubeadm that make a host a node, and a node a master.
 
-use etcdha_plan::ApiClient;
 use std::net::SocketAddr;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdha_inventory::control_plane::{ConfigMap, ELECTED};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_manifest::kubeadm::{JoinConfig, NewMaster, render_join};
 use etcdha_model::{ClusterSpec, Topology};
-use etcdha_plan::{
-    Action, AllowKubeletAccess, CopyFromMaster, DeleteNode, DeleteTokens, InitFiles, InitPart,
-    JoinPart, KubeadmInit, KubeadmJoin, MarkMaster, PullImage, Step, Target, Transient,
+use etcdha_steps::{
+    Action, AllowKubeletAccess, ApiClient, CopyFromMaster, DeleteNode, DeleteTokens, InitFiles,
+    InitPart, JoinPart, KubeadmInit, KubeadmJoin, MarkMaster, PullImage, Step, Target, Transient,
     WaitComponent,
 };
 

@@ -7,7 +7,7 @@
 use etcdha_inventory::nodes::{ClusterNodes, ConfigMapFacts, NodeFacts};
 use etcdha_manifest::kubeadm::kube_proxy::alias_of;
 use etcdha_model::{ClusterSpec, Endpoint, Host, some_of};
-use etcdha_plan::{Action, EditKubeProxy, KubeProxyEdit, Plan, Step, Target};
+use etcdha_steps::{Action, EditKubeProxy, KubeProxyEdit, Plan, Step, Target};
 
 use super::clients;
 use super::endpoint::shared_endpoint;

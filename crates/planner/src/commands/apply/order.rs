@@ -1,9 +1,9 @@
 //! The phases of `apply` and `reset`, in the order that ARCHITECTURE.md explains.
 
-use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes, NodeFacts};
 use etcdha_inventory::{Inventory, Part};
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, Topology};
 
 use super::etcd_changes::{self, EtcdChange};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use etcdha_inventory::CaCopy;
-use etcdha_inventory::kubernetes::ListedNode;
 use etcdha_inventory::matching::{endpoint_owner, is_node_of};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts, is_node};
 use etcdha_manifest::kubeadm::kube_proxy::{CONFIG_KEY, uses_ipvs};
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::request::{
     CertificateRequest, FrontEndRequest, Query, SnapshotRequest, WorkflowRequest,
 };

@@ -1,8 +1,8 @@
 //! What `reset` refuses before it wipes hosts.
 
-use etcdha_inventory::etcd::Rejection;
 use etcdha_inventory::matching::node_of_member;
 use etcdha_inventory::{Fact, Inventory, MANIFEST_DIR};
+use etcdha_model::etcd::Rejection;
 use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId, advice};
 
 use crate::guards::health::rejected_by;

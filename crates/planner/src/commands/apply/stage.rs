@@ -4,7 +4,7 @@
 use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_model::{MemberId, NodeName, Refusal};
-use etcdha_plan::{Plan, SetDrained, Step};
+use etcdha_steps::{Plan, SetDrained, Step};
 
 use super::{absent, addons, clients, join, kube_proxy};
 use crate::Planning;

@@ -3,14 +3,14 @@
 use etcdha_examples::{MASTERS_AND_WORKER as HEAD, spec_with_endpoint as spec};
 use etcdha_inventory::CaCopy;
 use etcdha_inventory::control_plane::ConfigMap;
-use etcdha_inventory::kubernetes::ListedNode;
 use etcdha_inventory::nodes::{
     AbsentFacts, AbsentHost, ClusterNodes, ConfigMapFacts, KubeProxyFacts, KubeadmFacts,
     KubeletFacts, Missing, NameUse, Newcomers, NodeFacts, Resolved,
 };
 use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ClusterSpec, MemberSpec, Refusal};
-use etcdha_plan::{Action, KUBELET_CONF, Plan, Step, Target, UpdateKubeadmConfig};
+use etcdha_steps::{Action, KUBELET_CONF, Plan, Step, Target, UpdateKubeadmConfig};
 use serde_json::json;
 
 use super::still_used::Servers;

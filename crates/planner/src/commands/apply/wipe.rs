@@ -6,7 +6,7 @@ use etcdha_inventory::wiping::{HostToWipe, MemberToWipe, NodeToWipe};
 use etcdha_model::{
     ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, PkiLayout, Refusal, RefusalId, Topology,
 };
-use etcdha_plan::{Action, CleanFrontend, KubeadmReset, RemoveDir, RetireMember, Supervisor};
+use etcdha_steps::{Action, CleanFrontend, KubeadmReset, RemoveDir, RetireMember, Supervisor};
 
 /// The backup jobs go first, because they would fail from then on. Their snapshots stay.
 pub fn plan(

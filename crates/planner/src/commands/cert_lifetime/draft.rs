@@ -7,8 +7,8 @@ use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles, Cer
 use etcdha_model::{NodeName, Refusal, RefusalId};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateAuthority, reissue};
-use etcdha_plan::certificate_file::Chain;
-use etcdha_plan::{Action, Plan, ReplaceCertificates, Step, Transient, VerifyServed};
+use etcdha_steps::certificate_file::Chain;
+use etcdha_steps::{Action, Plan, ReplaceCertificates, Step, Transient, VerifyServed};
 use jiff::Timestamp;
 
 use super::Renewal;

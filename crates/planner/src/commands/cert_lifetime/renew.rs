@@ -2,15 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_inventory::certificate_files::CertificateUse;
 use etcdha_inventory::certificate_files::{
-    APISERVER, BACKDATE, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER, YEAR, kubernetes_dir,
-    renewed_lifetime,
+    APISERVER, BACKDATE, CONTROLLER_MANAGER, CertificateUse, ETCD, KUBELET, SCHEDULER, YEAR,
+    kubernetes_dir, renewed_lifetime,
 };
 use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
-use etcdha_plan::{Action, KUBELET_CONF, Plan, SetClusterInfoCa, Step};
+use etcdha_steps::{Action, KUBELET_CONF, Plan, SetClusterInfoCa, Step};
 use jiff::{SignedDuration, Timestamp};
 
 use super::draft::{Draft, Successors, date};

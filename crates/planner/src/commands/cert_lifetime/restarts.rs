@@ -5,7 +5,7 @@ use etcdha_inventory::certificate_files::{
 };
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ApiserverUrl, Host, NodeName, Refusal, RefusalId, advice};
-use etcdha_plan::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease};
+use etcdha_steps::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease};
 
 use super::Stop;
 use super::draft::Draft;

@@ -8,8 +8,8 @@ use etcdha_inventory::certificate_files::{APISERVER, BACKDATE, ETCD, RotationSta
 use etcdha_model::{MemberSpec, Refusal, RefusalId, Scheme};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
-use etcdha_plan::certificate_file::{Chain, pem};
-use etcdha_plan::{Action, Plan, StorePart, Transient, TrustProbe, VerifyTrust};
+use etcdha_steps::certificate_file::{Chain, pem};
+use etcdha_steps::{Action, Plan, StorePart, Transient, TrustProbe, VerifyTrust};
 
 use super::draft::{Draft, Successors};
 use super::rotated_ca::has_other_ca;

@@ -4,7 +4,7 @@ use etcdha_examples::{name, spec_of};
 use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD, kubernetes_dir};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{Refusal, RefusalId};
-use etcdha_plan::Action;
+use etcdha_steps::Action;
 use jiff::SignedDuration;
 
 use super::renew::{Renewed, plan_all, plan_authorities};

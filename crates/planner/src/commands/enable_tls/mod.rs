@@ -8,8 +8,8 @@ mod plan;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::{ClusterFile, EtcdSetup, Inventory, Part, PortSecurity};
+use etcdha_model::etcd::MemberView;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName, Refusal, Scheme};
 

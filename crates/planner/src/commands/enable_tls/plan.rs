@@ -6,7 +6,7 @@ use etcdha_manifest::etcd_tls::{Changes, Round};
 use etcdha_manifest::member_lists::with_scalar;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, Refusal, RefusalId, Scheme, advice};
-use etcdha_plan::{Action, Plan, Step, Target, UpdateMember, WaitPublished, WaitTls, WriteFile};
+use etcdha_steps::{Action, Plan, Step, Target, UpdateMember, WaitPublished, WaitTls, WriteFile};
 
 use super::{Facts, TlsMember};
 use crate::member_files::{chown_files, pod_config};

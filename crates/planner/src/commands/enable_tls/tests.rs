@@ -3,7 +3,7 @@
 use etcdha_examples::{inventory, name, spec_of, view};
 use etcdha_inventory::{Fact, Inventory, PortSecurity};
 use etcdha_model::{Refusal, RefusalId};
-use etcdha_plan::{Action, Plan};
+use etcdha_steps::{Action, Plan};
 
 use super::Facts;
 use crate::Options;

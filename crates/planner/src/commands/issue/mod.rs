@@ -8,7 +8,7 @@ use etcdha_inventory::PairState;
 use etcdha_inventory::issuance::{CaState, Issuance, KeyState, LeafState, NodeCerts};
 use etcdha_model::{CaFiles, KeyAlgorithm, Refusal, RefusalId, counted};
 use etcdha_pki::{CaRequest, KeyKind, NameError, TemplateSet, format_lifetime};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, CaIssue, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step, Target, Transient,
 };
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use etcdha_inventory::recovering::{RecoveryObservation, Survivor};
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, NodeName};
-use etcdha_plan::{Action, Receipt, RestoredCluster};
+use etcdha_steps::{Action, Receipt, RestoredCluster};
 use jiff::Timestamp;
 
 use super::completeness::COMPLETE_PREFIX;

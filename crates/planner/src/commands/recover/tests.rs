@@ -6,7 +6,7 @@ use etcdha_formats::datadir::WalIdentity;
 use etcdha_formats::datadir::wal::{Effect, Fragment, Log, LogEnd, LoggedEntry};
 use etcdha_inventory::recovering::{Database, Disk, RecoveryObservation, Survivor};
 use etcdha_model::{ClusterId, ClusterSpec, MemberId};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, ClusterRecord, Plan, Receipt, RemoveMember, RestoredCluster, Step, StepState,
 };
 use jiff::Timestamp;

@@ -4,7 +4,7 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_model::{NodeName, Refusal, RefusalId};
-use etcdha_plan::{Action, Step};
+use etcdha_steps::{Action, Step};
 
 use super::facts::Facts;
 use super::{compatibility, declare, plan, preflight};

@@ -6,7 +6,7 @@ use etcdha_manifest::etcd_release::{image_of, settings_of, translated};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::member_lists::{with_binary, with_extra_args, with_scalar};
 use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, Refusal, RefusalId, without_secret};
-use etcdha_plan::{Action, Target, UpdateKubeadmConfig, WriteFile};
+use etcdha_steps::{Action, Target, UpdateKubeadmConfig, WriteFile};
 
 use super::facts::Facts;
 use crate::ReleaseRequest;

@@ -10,7 +10,7 @@ use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{EtcdVersion, NodeName, Refusal, RefusalId, Topology, advice};
-use etcdha_plan::UpdateKubeadmConfig;
+use etcdha_steps::UpdateKubeadmConfig;
 
 use crate::ReleaseRequest;
 use crate::guards::health::require_quorum;

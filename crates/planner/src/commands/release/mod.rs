@@ -13,7 +13,7 @@ mod repair;
 
 use etcdha_inventory::Inventory;
 use etcdha_model::Refusal;
-use etcdha_plan::{Action, Plan};
+use etcdha_steps::{Action, Plan};
 
 use crate::rolling::RollingCluster;
 use crate::{Options, ReleaseRequest};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Refusal, RefusalId};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, EnableDowngrade, ForceRaftSnapshot, Plan, PullImage, Step, Target, WaitClusterVersion,
 };
 

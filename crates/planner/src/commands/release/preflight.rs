@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use etcdha_formats::datadir::schema::MemberJson;
-use etcdha_inventory::etcd::ClusterView;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{
     EtcdVersion, FaultScope, Fix, MemberId, NodeName, PROMOTION_REPAIR_RELEASE, Refusal, RefusalId,
     advice,

@@ -5,16 +5,17 @@
 //!
 //! Invariant: only a member whose host is seen to run no etcd is touched.
 
-use crate::guards::health::ensure_user_is_accepted;
-use crate::request::{Query, WorkflowRequest};
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{HostFacts, Inventory};
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Refusal, RefusalId, advice};
-use etcdha_plan::{Action, Plan, Step};
+use etcdha_steps::{Action, Plan, Step};
 
-use super::{compatibility, facts, plan::pull_image, preflight};
+use super::plan::pull_image;
+use super::{compatibility, facts, preflight};
 use crate::commands::restart::describe;
+use crate::guards::health::ensure_user_is_accepted;
 use crate::guards::known::not_collected;
+use crate::request::{Query, WorkflowRequest};
 use crate::rolling::{MemberEdit, MemberHost, Surroundings, start_with_release};
 use crate::{Options, ReleaseRequest};
 

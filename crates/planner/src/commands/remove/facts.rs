@@ -1,8 +1,8 @@
 //! Finds the member that is to leave, in the member list, in the cluster file and by its data.
 
-use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{Fact, InstalledMember, Inventory, KubernetesView, PendingRemovals};
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal};
 
 use crate::commands::roles;

@@ -14,7 +14,7 @@ pub(crate) mod tests;
 
 use etcdha_inventory::{Inventory, Part};
 use etcdha_model::Refusal;
-use etcdha_plan::{Plan, VotersAfter};
+use etcdha_steps::{Plan, VotersAfter};
 
 use self::facts::{Facts, Host};
 use self::preflight::name_of;

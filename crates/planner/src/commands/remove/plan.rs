@@ -1,9 +1,9 @@
 //! The order of the steps of a removal.
 
 use etcdha_inventory::InstalledMember;
-use etcdha_inventory::etcd::{MemberView, QuorumStatus};
+use etcdha_model::etcd::{MemberView, QuorumStatus};
 use etcdha_model::{MemberId, PeerUrl};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, Plan, RemoveMember, RetireMember, Step, StopService, Supervisor, Target, VerifyMembers,
 };
 

@@ -1,11 +1,11 @@
 //! The preflight checks of `member remove`.
 
-use crate::guards::agreement::ensure_all_lists_can_spare;
-use etcdha_inventory::etcd::{MembershipChange, QuorumRisk, QuorumStatus};
+use etcdha_model::etcd::{MembershipChange, QuorumRisk, QuorumStatus};
 use etcdha_model::{Refusal, RefusalId, advice};
 
 use super::facts::{Facts, Host, find_by_data};
 use crate::Planning;
+use crate::guards::agreement::ensure_all_lists_can_spare;
 use crate::guards::health::{at_risk_refusal, ensure_can_change, no_quorum, require_quorum};
 use crate::request::{RemoveRequest, Request, SnapshotRequest};
 

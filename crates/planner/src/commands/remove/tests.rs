@@ -1,10 +1,10 @@
 //! Tests of the plans and refusals of `member remove`, from constructed facts.
 
 use etcdha_examples::{FILE, other, view};
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::{Fact, InstalledMember, PendingRemovals};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{ClusterId, MemberId};
-use etcdha_plan::{FileExpectation, Supervisor};
+use etcdha_steps::{FileExpectation, Supervisor};
 
 use super::*;
 
@@ -53,7 +53,7 @@ pub(crate) fn found(id: u64, cluster: u64) -> Host {
 fn render(request: &Planning<RemoveRequest>, facts: &Facts) -> String {
     match plan(request, facts) {
         Ok(plan) => {
-            let line = |step: &etcdha_plan::Step| {
+            let line = |step: &etcdha_steps::Step| {
                 let voters = step.voters.unwrap();
                 let on = &step.on;
                 let action = &step.action;

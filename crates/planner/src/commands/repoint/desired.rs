@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use etcdha_inventory::apiserver_manifest::ApiserverManifest;
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::matching::MatchBy;
 use etcdha_manifest::apiserver::{EtcdEndpoints, repoint};
 use etcdha_manifest::node_address::with_node_address;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal, RefusalId, advice};
 use etcdha_pki::CertificateKind;
 

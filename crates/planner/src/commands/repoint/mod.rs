@@ -12,7 +12,7 @@ pub(crate) mod tests;
 
 use etcdha_inventory::Inventory;
 use etcdha_model::Refusal;
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use crate::Planning;
 use crate::guards::known::require;

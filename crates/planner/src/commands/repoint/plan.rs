@@ -8,7 +8,7 @@ use etcdha_inventory::repointing::{DesiredManifest, EtcdProbe, RepointedNode, Re
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
 use etcdha_model::{Refusal, RefusalId, Topology, counted};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, ApiserverTarget, FileExpectation, Plan, Repoint, Step, VerifyWriteThrough,
     WaitApiserver, WriteFile,
 };

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use etcdha_inventory::apiserver_manifest::{
     ApiserverManifest, ApiserverSettings, FileProblem, FoundManifest, read_manifest,
 };
-use etcdha_inventory::etcd::Changes;
-use etcdha_inventory::kubernetes::EtcdFlags;
 use etcdha_inventory::matching::server_names;
 use etcdha_inventory::repointing::{
     DesiredManifest, EtcdProbe, LastRepoint, Migration, RepointedNode, Repointing, Serving,
 };
 use etcdha_manifest::ATTEMPT_ANNOTATION;
+use etcdha_model::etcd::Changes;
+use etcdha_model::kubernetes::EtcdFlags;
 use etcdha_model::{ClientUrl, ClusterId, MemberSpec, Refusal, RefusalId, Revision};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, ApiserverTarget, CredentialFiles, FileExpectation, Plan, Repoint, Reversibility,
     VerifyWriteThrough,
 };
@@ -161,7 +161,7 @@ fn up_to_date(node: &mut RepointedNode) {
 }
 
 fn lines(plan: &Plan) -> String {
-    let line = |step: &etcdha_plan::Step| {
+    let line = |step: &etcdha_steps::Step| {
         format!(
             "{:<57}{:<4}{}",
             step.action.to_string(),

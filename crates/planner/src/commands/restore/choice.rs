@@ -4,8 +4,8 @@
 //! certain snapshot or moment.
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::Rejection;
 use etcdha_inventory::remains::StartFiles;
+use etcdha_model::etcd::Rejection;
 use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, advice};
 
 use super::{cluster, rebuild};

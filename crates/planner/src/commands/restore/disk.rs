@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use etcdha_inventory::Inventory;
 use etcdha_inventory::host_files::{FileFacts, HostFiles, Presence};
 use etcdha_model::{NodeName, Refusal, RefusalId, Sha256, hex};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, FileExpectation, FileToPut, PutFiles, RemoveFile, RestartProgram, Starter, Step,
     Target, WriteFile,
 };

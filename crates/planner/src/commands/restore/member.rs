@@ -10,15 +10,14 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
+use etcdha_formats::datadir::SameId;
 use etcdha_formats::datadir::wal::SEGMENT_BYTES;
 use etcdha_inventory::restoring::{Digest, MemberTarget, ObservedDir, ObservedSnapshot, Occupancy};
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{
     ClusterId, EtcdVersion, MemberId, NodeName, Refusal, RefusalId, advice, bytes as size,
 };
-use etcdha_plan::{
-    Action, InitialPeer, OwnerIds, Plan, RestoreDataDir, Step, StepError, TargetDir,
-};
+use etcdha_steps::{Action, InitialPeer, OwnerIds, Plan, RestoreDataDir, Step, TargetDir};
 
 use super::snapshot_notes::{COPY_LACKS, copy_instead_advice, encryption_keys_note};
 
@@ -431,7 +430,7 @@ pub struct RestoredIds {
 ///
 /// # Errors
 /// The members can't be told apart.
-pub fn ids(step: &RestoreDataDir) -> Result<RestoredIds, StepError> {
+pub fn ids(step: &RestoreDataDir) -> Result<RestoredIds, SameId> {
     let founding = step.founding()?;
     let member = founding.member(&step.member).map_or(0, |member| member.id);
     Ok(RestoredIds {

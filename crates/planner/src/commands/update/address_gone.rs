@@ -15,7 +15,7 @@ use etcdha_inventory::matching::MatchBy;
 use etcdha_manifest::another_attempt;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ApiserverUrl, Endpoint, Host, Refusal, RefusalId, Sha256, hex, replace_word};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, ApiClient, CredentialFiles, FileExpectation, KUBELET_CONF, MakeLeaves, Plan,
     RemoveFile, ReplaceAddress, SetServer, SetService, StartService, Step, Target, UpdateMember,
     VerifyMembers, WaitApi, WaitPublished, WriteFile,

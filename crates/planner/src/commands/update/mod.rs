@@ -10,12 +10,12 @@ mod plan;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::moving::Moving;
 use etcdha_inventory::{Inventory, MemberConfig, Part};
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, Refusal, RefusalId};
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use super::repoint;
 use crate::Planning;

@@ -1,10 +1,10 @@
 //! The order of the steps of a move.
 
 use etcdha_inventory::RestartedBy;
-use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::matching::MatchBy;
+use etcdha_model::etcd::MemberView;
 use etcdha_model::{MemberSpec, Refusal, RefusalId, Role, UPDATE_PROMOTES, advice};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, FileExpectation, MakeLeaves, Plan, Target, UpdateMember, VerifyMembers, WaitPublished,
 };
 

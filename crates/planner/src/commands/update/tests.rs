@@ -3,16 +3,15 @@
 use std::path::Path;
 
 use etcdha_examples::view;
-use etcdha_inventory::Fact;
-use etcdha_inventory::Inventory;
 use etcdha_inventory::issuance::Retained;
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::lost_address::{LostAddress, Move};
 use etcdha_inventory::moving::MovedFiles;
+use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::{EtcdAddresses, readdress};
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{MemberId, MemberSpec};
 use etcdha_pki::CertificateKind;
-use etcdha_plan::{LeafIssue, Step};
+use etcdha_steps::{LeafIssue, Step};
 
 use super::*;
 use crate::issuing::{LeafDestination, leaf_issue};

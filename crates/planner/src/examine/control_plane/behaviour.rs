@@ -3,18 +3,17 @@
 //! Invariant: only a definite failure is a weakness. A probe without a result makes the answer "not
 //! proven".
 
-use crate::findings::Fix;
-use crate::request::WorkflowRequest;
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::control_plane::{
     ApiserverProbes, Behaviour, ControlPlaneFacts, ELECTED, Master, NodeFacts,
 };
-use etcdha_inventory::kubernetes::{ComponentHealth, ProbeResult, ProxySync};
+use etcdha_model::kubernetes::{ComponentHealth, ProbeResult, ProxySync};
 use etcdha_model::{NodeName, counted, some_of};
 
 use super::evaluate::ControlPlaneStatus;
-use crate::findings::{Danger, Finding, FindingId};
+use crate::findings::{Danger, Finding, FindingId, Fix};
+use crate::request::WorkflowRequest;
 
 /// Newer patch releases of kubeadm issue a client certificate that needs this binding, and `kubeadm
 /// join` does not create it (kubernetes/kubeadm issue 3310).

@@ -9,7 +9,7 @@ use etcdha_inventory::control_plane::{
     ApiserverProbes, Balancing, Behaviour, ConfigMap, ControlPlaneFacts, ELECTED, Master,
     NodeFacts, ServingCertificate,
 };
-use etcdha_inventory::kubernetes::{
+use etcdha_model::kubernetes::{
     ClusterDns, ComponentHealth, DnsDeployment, ListedNode, Pod, ProbeResult, ProxySync,
 };
 use etcdha_model::{ClusterSpec, Endpoint, Host};

@@ -7,7 +7,7 @@ mod evaluate;
 use std::fmt;
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::Rejection;
+use etcdha_model::etcd::Rejection;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 
 pub(super) use self::evaluate::SEGMENT_BYTES;

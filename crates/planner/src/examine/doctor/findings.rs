@@ -1,24 +1,22 @@
 //! The rules of `doctor` for etcd, certificates, backups and earlier runs.
 
-use crate::examine::release_notes::change_of_release;
 use std::collections::BTreeMap;
 
-use etcdha_inventory::HostFacts;
 use etcdha_inventory::matching::is_listed_as;
-use etcdha_inventory::{Certificates, Inventory, JobRun};
+use etcdha_inventory::{Certificates, HostFacts, Inventory, JobRun};
 use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Severity, advice, bytes, counted};
 use etcdha_pki::check::{self, Rule};
-use etcdha_plan::Target;
+use etcdha_steps::Target;
 use jiff::SignedDuration;
 
 use super::Examination;
 use crate::Request;
 use crate::examine::overview::Overview;
+use crate::examine::release_notes::change_of_release;
 use crate::examine::status::ClusterStatus;
 use crate::examine::{advice, schedules};
 use crate::findings::Danger::{Critical, Notice, Warning};
-use crate::findings::v2_keys;
-use crate::findings::{Finding, FindingId, Fix};
+use crate::findings::{Finding, FindingId, Fix, v2_keys};
 use crate::request::{
     CertificateRequest, Query, RemoveRequest, RotateOptions, SnapshotRequest, WorkflowRequest,
 };

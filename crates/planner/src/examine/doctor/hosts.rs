@@ -1,22 +1,23 @@
 //! The rules of `doctor` for the hosts: which could not be checked, and what is left on them.
 
-use crate::request::{Query, SetupRequest, WorkflowRequest};
-use etcdha_model::{Fix, NodeName, advice};
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_inventory::KubeletNames;
-use etcdha_inventory::host_check::{CheckedNode, Rule};
+use etcdha_inventory::host_check::CheckedNode;
 use etcdha_inventory::needed_files::FileKind;
 use etcdha_inventory::programs::KUBELET;
-use etcdha_inventory::{Access, Certificates, EtcdSetup, HostFacts, Inventory};
+use etcdha_inventory::{Access, Certificates, EtcdSetup, HostFacts, Inventory, KubeletNames};
 use etcdha_manifest::etcd_declared::{QUOTA_FLAG, quota_in_effect};
-use etcdha_model::{ClusterSpec, MemberSpec, Role, Severity, shell_word, some_of};
+use etcdha_model::host::Rule;
+use etcdha_model::{
+    ClusterSpec, Fix, MemberSpec, NodeName, Role, Severity, advice, shell_word, some_of,
+};
 use jiff::SignedDuration;
 
 use super::Examination;
 use crate::damage::files::{DamagedFile, damaged_files};
 use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::{Finding, FindingId};
+use crate::request::{Query, SetupRequest, WorkflowRequest};
 
 fn quota(setup: &EtcdSetup) -> Option<u64> {
     quota_in_effect(setup.value(QUOTA_FLAG)).filter(|_| !setup.settings.is_empty())

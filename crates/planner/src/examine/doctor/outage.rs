@@ -1,8 +1,8 @@
 //! The rules of `doctor` for a cluster in which no member has answered.
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::Rejection;
 use etcdha_model::advice;
+use etcdha_model::etcd::Rejection;
 use etcdha_pki::check::Rule;
 
 use super::Examination;

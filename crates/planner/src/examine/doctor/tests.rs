@@ -4,12 +4,12 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use etcdha_examples::{POD, inventory, only, run_as_service, spec_of, view};
-use etcdha_inventory::Certificates;
-use etcdha_inventory::host_check::{NodeCheckReport, Rule};
-use etcdha_inventory::{Access, Fact, MemberConfig, Trouble};
+use etcdha_inventory::host_check::NodeCheckReport;
+use etcdha_inventory::{Access, Certificates, Fact, MemberConfig, Trouble};
+use etcdha_model::host::Rule;
 use etcdha_model::{ExtraArg, MemberId, Refusal, RefusalId};
 use etcdha_pki::check::{CheckRequest, Location, WARN_DAYS, check_lifetime};
-use etcdha_plan::WriteFile;
+use etcdha_steps::WriteFile;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
@@ -250,7 +250,7 @@ fn the_only_member_is_advised_the_flag_that_it_needs() {
 #[test]
 fn sound_data_is_not_offered_for_replacement_once_the_cause_is_known() {
     let mut inventory = inventory(&spec_of(3), view(&[(1, true), (2, true), (3, false)]), POD);
-    let leftovers = etcdha_inventory::host_check::Finding {
+    let leftovers = etcdha_model::host::Finding {
         rule: Rule::Leftovers,
         severity: etcdha_model::Severity::Warning,
         location: etcdha_examples::name(3),

@@ -6,7 +6,7 @@ use etcdha_examples::{POD, empty_hosts, inventory, name, spec_with_endpoint, vie
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
 use etcdha_inventory::{Fact, Inventory, Runs};
 use etcdha_model::{EtcdSpec, MemberId, MemberSpec, RefusalId, Topology};
-use etcdha_plan::{Action, JoinPart, Step};
+use etcdha_steps::{Action, JoinPart, Step};
 
 use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_announcement, upgrade_to};
 use crate::commands::apply::order::{self, OrderRequest, Work};

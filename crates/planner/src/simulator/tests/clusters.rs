@@ -3,12 +3,10 @@
 use etcdha_examples::{
     POD, add_apiservers, inventory, name, run_as_service, setup_of, spec_of, view, with_nodes,
 };
-use etcdha_inventory::History;
-use etcdha_inventory::etcd::{Alarm, ClusterView, NOSPACE};
-use etcdha_inventory::kubernetes::NodeState;
-use etcdha_inventory::{Fact, HostFacts, Inventory, Trouble};
-use etcdha_model::Revision;
-use etcdha_model::{EtcdVersion, ExtraArg, MemberId};
+use etcdha_inventory::{Fact, History, HostFacts, Inventory, Trouble};
+use etcdha_model::etcd::{Alarm, ClusterView, NOSPACE};
+use etcdha_model::kubernetes::NodeState;
+use etcdha_model::{EtcdVersion, ExtraArg, MemberId, Revision};
 use proptest::prelude::*;
 
 /// The path at which the hosts of services have the release that a command asks for.

@@ -2,10 +2,10 @@
 //! advice ends that.
 
 use etcdha_examples::{POD, empty_hosts, inventory, name, spec_of, view};
-use etcdha_inventory::etcd::{ClusterView, EntryFlaw};
 use etcdha_inventory::{Fact, Inventory, Runs};
+use etcdha_model::etcd::{ClusterView, EntryFlaw};
 use etcdha_model::{MemberId, RefusalId};
-use etcdha_plan::{Action, Plan};
+use etcdha_steps::{Action, Plan};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

@@ -3,10 +3,10 @@
 use std::cell::Cell;
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_manifest::EtcdService;
 use etcdha_model::MemberId;
-use etcdha_plan::{Action, Plan, RestartMember, Reversibility, SetDrained, Step};
+use etcdha_model::etcd::ClusterView;
+use etcdha_steps::{Action, Plan, RestartMember, Reversibility, SetDrained, Step};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 

@@ -3,18 +3,18 @@
 
 use etcdha_examples::{add_apiservers, inventory, name, spec_of, view};
 use etcdha_formats::datadir::schema::MemberJson;
-use etcdha_inventory::joining::DataDirState;
 use etcdha_inventory::{Fact, Inventory, PortSecurity};
+use etcdha_model::host::DataDirState;
 use etcdha_model::{ClusterId, ExtraArg, MemberId, Scheme};
-use etcdha_plan::{Action, Plan, Step};
+use etcdha_steps::{Action, Plan, Step};
 
 use super::clusters::{Flaw, Shape};
 use super::membership::clusters::{Member, inventory_of};
 use super::{interrupt_everywhere, request};
-use crate::commands::enable_tls;
+use crate::commands::{self, enable_tls};
 use crate::request::{AddRequest, RemoveRequest};
 use crate::simulator::{Simulator, predict};
-use crate::{Options, Request, commands};
+use crate::{Options, Request};
 
 const OTHER_CLUSTER: ClusterId = ClusterId(0xbad);
 

@@ -20,7 +20,7 @@ use etcdha_inventory::{EtcdSetup, Fact, Inventory};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{MemberId, NodeName, Refusal, Role, Topology};
-use etcdha_plan::{Action, Plan, PutFiles, Step, Transient};
+use etcdha_steps::{Action, Plan, PutFiles, Step, Transient};
 
 use super::master_files::{
     Contents, KEYS, OF_ETCD, PKI, SHARED, backup, contents, examined, facts_of, in_pki, listed,
@@ -334,7 +334,7 @@ impl World {
             .into_iter()
             .chain(pairs)
             .filter(|path| !self.has(index, path));
-        let file = |path: PathBuf| etcdha_plan::FileToPut {
+        let file = |path: PathBuf| etcdha_steps::FileToPut {
             contents: ORIGINALS[index].files[&path].clone().into_bytes().into(),
             mode: 0o600,
             path,

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use etcdha_examples::{name, only};
 use etcdha_inventory::Inventory;
 use etcdha_model::{EtcdVersion, Refusal};
-use etcdha_plan::{Action, Plan, Receipt};
+use etcdha_steps::{Action, Plan, Receipt};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
@@ -118,10 +118,10 @@ fn continuing(request: &Request, options: &Options, plan: &Plan, now: &Inventory
         Request::Restart { names } => names.iter().map(ToString::to_string).collect(),
         _ => Vec::new(),
     };
-    receipt.request = Some(etcdha_plan::Request {
+    receipt.request = Some(etcdha_steps::Request {
         command: plan.command.clone(),
         targets,
-        ..etcdha_plan::Request::default()
+        ..etcdha_steps::Request::default()
     });
     Options {
         interrupted: Some(Box::new(receipt)),

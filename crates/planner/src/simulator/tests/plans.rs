@@ -4,7 +4,7 @@
 
 use etcdha_examples::name;
 use etcdha_inventory::{Fact, Inventory};
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use super::certificates::clusters::{Pki, prepare_rotation};
 use super::clusters::{Flaw, Shape};

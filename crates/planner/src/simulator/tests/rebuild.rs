@@ -7,7 +7,6 @@ use etcdha_formats::snapshot::restore::SnapshotSummary;
 use etcdha_formats::snapshot::saved_files::Origin;
 use etcdha_inventory::backup_files::ETCD_MANIFEST;
 use etcdha_inventory::host_files::HostFiles;
-use etcdha_inventory::joining::Account;
 use etcdha_inventory::nodes::EtcdHost;
 use etcdha_inventory::rebuilding::{
     FirstMaster, KeptData, KeptMaster, MemberDirectories, Rebuilding, RestoredNodes,
@@ -19,10 +18,11 @@ use etcdha_inventory::restoring::{
 };
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_model::host::Account;
 use etcdha_model::{
     ClusterId, ClusterSpec, ExtraArg, MemberId, MemberSpec, Refusal, Role, Topology,
 };
-use etcdha_plan::{Action, InitFiles, OwnerIds, Step, Transient};
+use etcdha_steps::{Action, InitFiles, OwnerIds, Step, Transient};
 use jiff::SignedDuration;
 
 use super::master_files::{SHARED, backup, contents, examined, facts_of, in_pki, listed};

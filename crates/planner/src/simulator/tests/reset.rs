@@ -5,7 +5,7 @@ use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, BareHosts, NodeChecks, Re
 use etcdha_inventory::wiping::{HostToWipe, MemberToWipe, NodeToWipe};
 use etcdha_inventory::{Fact, InstalledMember, Inventory, Runs};
 use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, Role, Topology};
-use etcdha_plan::{Action, FileExpectation, RemoveFile, Step, Supervisor};
+use etcdha_steps::{Action, FileExpectation, RemoveFile, Step, Supervisor};
 
 use crate::commands::apply::order::{self, Work};
 use crate::commands::apply::stage::HostStage;

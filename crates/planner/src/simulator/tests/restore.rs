@@ -7,7 +7,7 @@ use etcdha_inventory::restoring::{ObservedKubelet, ObservedMember, Registration,
 use etcdha_inventory::supervisor::{EtcdPod, EtcdUnit, FoundEtcd, MemberSupervisor};
 use etcdha_inventory::{Fact, HostFacts, Inventory};
 use etcdha_model::MemberId;
-use etcdha_plan::{Action, Step};
+use etcdha_steps::{Action, Step};
 
 use crate::commands::restore::cluster::tests::{OLD, REVISION, observed, request, running};
 use crate::commands::restore::cluster::{ClusterRestore, LastWrites, plan};

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use etcdha_examples::name;
 use etcdha_inventory::Inventory;
-use etcdha_inventory::etcd::{ClusterView, MemberView, NOSPACE};
+use etcdha_model::etcd::{ClusterView, MemberView, NOSPACE};
 use etcdha_model::{EtcdVersion, MemberId};
-use etcdha_plan::{Action, Step};
+use etcdha_steps::{Action, Step};
 
 use crate::simulator::Simulator;
 use crate::{Options, Request};

@@ -1,18 +1,19 @@
 //! Collects the facts about the etcd of a new cluster, and plans its certificates.
 
 use etcdha_clients::etcd::connect_all;
-use etcdha_host::node::DataDirState;
+use etcdha_engine::Context;
 use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_inventory::issuance::CaState;
 use etcdha_inventory::nodes::{ClusterNodes, EtcdHost};
+use etcdha_model::host::DataDirState;
 use etcdha_model::{EtcdVersion, MemberSpec, NodeName, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
-use etcdha_plan::{Context, Plan};
 use etcdha_planner::commands::apply::create::has_cluster;
 use etcdha_planner::commands::apply::external_etcd::{self, own_hosts};
 use etcdha_planner::commands::apply::order::add_etcd_names;
 use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::request::Existing;
+use etcdha_steps::Plan;
 use jiff::Timestamp;
 
 use super::observe::Bare;

@@ -7,13 +7,12 @@ pub(super) mod etcd;
 pub(super) mod observe;
 
 use etcd::EtcdPhase;
+use etcdha_engine::{Context, Events};
 use etcdha_inventory::nodes::Missing;
-use etcdha_plan::{
-    Action, Context, Events, InitFiles, InitPart, KubeadmInit, Plan, Step, Transient,
-};
 use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::commands::apply::still_used::Servers;
 use etcdha_planner::commands::apply::{addons, create, hosts, join};
+use etcdha_steps::{Action, InitFiles, InitPart, KubeadmInit, Plan, Step, Transient};
 use observe::Bare;
 
 use super::{ApplyRequest, check_hosts, http_proxy, stage};

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::Fact;
 use etcdha_inventory::nodes::{
@@ -11,13 +10,14 @@ use etcdha_inventory::nodes::{
 };
 use etcdha_manifest::kubeadm::component::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi, UserConfig};
+use etcdha_model::host::DataDirState;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, KubernetesVersion, MemberSpec, RefusalId, Topology, advice};
-use etcdha_plan::{FirstMember, KubeadmInit, Plan};
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::preflight::check_programs;
 use etcdha_planner::credentials::ADMIN_CONF;
+use etcdha_steps::{FirstMember, KubeadmInit, Plan};
 use serde_json::Value;
 
 use super::etcd;

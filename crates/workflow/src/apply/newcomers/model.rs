@@ -1,8 +1,5 @@
 //! Reads the running master that new ones are to be like.
 
-use etcdha_inventory::backup_files::KUBELET_FLAGS;
-use etcdha_inventory::backup_files::is_foreign_manifest;
-use etcdha_model::request::{Backup, WorkflowRequest};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -10,13 +7,15 @@ use etcdha_clients::apiserver::{ApiAccess, ApiError, config_map_entry};
 use etcdha_host::node::Node;
 use etcdha_host::probe;
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::backup_files::{KUBELET_FLAGS, is_foreign_manifest};
 use etcdha_inventory::nodes::{ClusterNodes, Model, NodeFacts, SharedFiles};
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_manifest::patch::{Edit, patch};
+use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{KubernetesVersion, RefusalId, advice, file_text};
-use etcdha_plan::{Action, FileExpectation, Step, WaitLease, WriteFile};
 use etcdha_planner::member_files::MANIFEST_MODE;
+use etcdha_steps::{Action, FileExpectation, Step, WaitLease, WriteFile};
 
 use crate::apply::observe::{self, no_apiserver};
 use crate::apply::{ApplyRequest, shared_files};

@@ -10,11 +10,11 @@ use etcdha_inventory::nodes::EtcdHost;
 use etcdha_inventory::rebuilding::FirstMaster;
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi, UserConfig};
 use etcdha_model::{KubernetesVersion, MemberSpec};
-use etcdha_plan::{InitFiles, KubeadmInit, KubeadmJoin, Plan, Transient};
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
 use etcdha_planner::commands::apply::preflight::{check_nodes, ensure_nodes_trust_backup};
 use etcdha_planner::commands::restore::old_master::described_by;
 use etcdha_planner::commands::restore::rebuild::RebuildRequest;
+use etcdha_steps::{InitFiles, KubeadmInit, KubeadmJoin, Plan, Transient};
 
 use crate::apply::create::observe::{Bare, configuration, expected_facts, observe_nodes};
 use crate::apply::inputs::unusable_config;

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use etcdha_engine::{Context, Events};
 use etcdha_host::kubeadm;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{CaFiles, NodeName};
-use etcdha_plan::{Action, Context, Events, InitFiles, KubeadmJoin, Plan, Step, Transient};
 use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::commands::restore::lost_files::{
     KubeadmModel, Phase, Repair, RepairRequest, paths_to_examine,
 };
 use etcdha_planner::commands::restore::old_master::adopt_releases;
+use etcdha_steps::{Action, InitFiles, KubeadmJoin, Plan, Step, Transient};
 
 use super::{RebuildFile, first_master};
 use crate::apply::create::etcd::observe_certificates;

@@ -12,13 +12,14 @@ use std::fs::File;
 use std::sync::Arc;
 
 pub use cluster_file::RebuildFile;
+use etcdha_engine::Events;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::rebuilding::Rebuilding;
 use etcdha_model::{CaFiles, some_of};
-use etcdha_plan::{Events, Plan, Step};
 use etcdha_planner::commands::restore::rebuild::{
     Phase, Rebuild, RebuildRequest, ensure_silent, name_plan, place_ca,
 };
+use etcdha_steps::{Plan, Step};
 pub use nodes::{Reported, wait_for_leases};
 
 use super::create::observe::Bare;

@@ -6,12 +6,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, list_nodes};
+use etcdha_engine::Poll;
 use etcdha_inventory::rebuilding::RestoredNodes;
 use etcdha_model::request::{Query, WorkflowRequest};
-use etcdha_plan::{ApiClient, Poll};
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
 use etcdha_planner::commands::restore::rebuild::model_node;
 use etcdha_planner::credentials::ADMIN_CONF;
+use etcdha_steps::ApiClient;
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
 

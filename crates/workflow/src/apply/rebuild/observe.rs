@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcdha_clients::etcd::connect_all;
+use etcdha_engine::Poll;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, interrupt, parallel_map};
@@ -14,7 +15,6 @@ use etcdha_inventory::rebuilding::{KeptData, Rebuilding};
 use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_plan::{Action, Poll, Step};
 use etcdha_planner::commands::apply::create::check_etcd;
 use etcdha_planner::commands::apply::etcd_only::ensure_declared_release;
 use etcdha_planner::commands::apply::hosts;
@@ -24,6 +24,7 @@ use etcdha_planner::commands::restore::rebuild::{
     restored_members,
 };
 use etcdha_planner::kubeadm_config::unread;
+use etcdha_steps::{Action, Step};
 use jiff::Timestamp;
 
 use super::{RebuildRun, first_master, nodes};

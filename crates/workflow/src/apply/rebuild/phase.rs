@@ -1,12 +1,13 @@
 //! Gives each phase of a rebuild the steps that it shares with the creation of a cluster, and what its
 //! steps need to run.
 
+use etcdha_engine::Context;
 use etcdha_inventory::Inventory;
-use etcdha_plan::{Context, Plan};
 use etcdha_planner::commands::apply::external_etcd::Part;
 use etcdha_planner::commands::apply::join;
 use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::commands::restore::rebuild::Phase;
+use etcdha_steps::Plan;
 
 use super::{RebuildRun, first_master};
 use crate::ObserveError;

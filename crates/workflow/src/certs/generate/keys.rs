@@ -2,13 +2,13 @@
 //!
 //! Reusing the key makes renewal a single rename, so a running member never sees a mismatched pair.
 
+use etcdha_engine::parse_key;
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_inventory::issuance::KeyState;
 use etcdha_pki::PairPaths;
-use etcdha_plan::parse_key;
 
 /// Mode bits that expose a key: any access except by the owner, or reading by the group. A service
 /// user may need group read access.

@@ -13,9 +13,9 @@ use etcdha_inventory::issuance::Issuance;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{NodeName, Refusal};
 use etcdha_pki::{CertificateKind, Strictness};
-use etcdha_plan::Plan;
 use etcdha_planner::request::{CertificateRequest, Existing, IssueRequest};
 use etcdha_planner::{Options, Request, commands};
+use etcdha_steps::Plan;
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 

@@ -10,9 +10,9 @@ use etcdha_inventory::{PairState, PeerCa};
 use etcdha_model::{CaFiles, MemberSpec, RefusalId, Role};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, CertificateKind, check_issuer, kinds_of};
-use etcdha_plan::FileExpectation;
 use etcdha_planner::member_files::{ca_in, pair_in};
 use etcdha_planner::request::Existing;
+use etcdha_steps::FileExpectation;
 use jiff::Timestamp;
 
 use super::{CertsDestination, CertsRequest, keys};

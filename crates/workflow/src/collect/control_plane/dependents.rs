@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_clients::apiserver::{ApiAccess, ApiError, Pages, config_map_path};
+use etcdha_clients::apiserver::{ApiAccess, ApiError, Pages};
 use etcdha_inventory::matching::endpoint_owner;
+use etcdha_model::kubernetes::config_map_path;
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, some_of};
 use futures_util::{StreamExt, stream};
 use serde_json::Value;

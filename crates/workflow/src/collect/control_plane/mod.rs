@@ -5,7 +5,6 @@ mod probe;
 mod returned;
 
 pub(crate) use self::dependents::{daemons_pinned_to, pinned_workloads};
-use crate::hosts::shared_address::is_only_holder;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -13,8 +12,7 @@ use std::time::Duration;
 
 use etcdha_balancer::controller::fetch_status;
 use etcdha_balancer::controller::report::ControllerReport;
-use etcdha_clients::apiserver::{ApiAccess, ApiError, ListedNode, config_map_entry, list_nodes};
-use etcdha_clients::etcd::MemberView;
+use etcdha_clients::apiserver::{ApiAccess, ApiError, config_map_entry, list_nodes};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::probe::{ConnectResult, ProbeRequest};
@@ -27,6 +25,8 @@ use etcdha_inventory::control_plane::{
 use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, MANIFEST_DIR, Part};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
+use etcdha_model::etcd::MemberView;
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_pki::inspect::{CertificateFacts, covers};
 use futures_util::future::{join_all, try_join_all};
@@ -38,6 +38,7 @@ use crate::apiserver::api::Api;
 use crate::frontend::files::{HEALTH, config_path, installed_addresses};
 use crate::frontend::proxy::stopped_units;
 use crate::hosts::files::kubeconfig_server;
+use crate::hosts::shared_address::is_only_holder;
 use crate::hosts::{identity, kubelet};
 
 const KUBECONFIGS: [&str; 4] = [
@@ -302,7 +303,7 @@ fn workers_without_node(spec: &Cluster, nodes: &[ListedNode]) -> Vec<NodeName> {
     let if_registration_is_lost = |worker: &MemberSpec| {
         identity::ensure(spec, [worker]).ok()?;
         let host = spec.node(worker);
-        let has_joined = stat::exists(host.path(etcdha_plan::KUBELET_CONF)).ok()?;
+        let has_joined = stat::exists(host.path(etcdha_steps::KUBELET_CONF)).ok()?;
         let name = kubelet::certified_name(&host)?;
         (has_joined && nodes.iter().all(|node| node.name != name)).then(|| worker.name.clone())
     };

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use etcdha_clients::apiserver::{
-    ApiAccess, ApiError, ClusterDns, ComponentHealth, KubeProxy, ListedNode, ProxySync,
-    component_health, kubernetes_service_addresses, nodes_that_take, reaches_kubelet,
-    reads_secrets,
+    ApiAccess, ApiError, KubeProxy, cluster_dns, component_health, kubernetes_service_addresses,
+    nodes_that_take, reaches_kubelet, reads_secrets,
 };
 use etcdha_host::Hosts;
 use etcdha_host::node::Node;
 use etcdha_host::processes::Process;
 use etcdha_inventory::control_plane::{ApiserverProbes, Behaviour, Component, Master};
 use etcdha_inventory::matching::is_node_of;
+use etcdha_model::kubernetes::{ComponentHealth, ListedNode, ProxySync};
 use etcdha_model::{ApiserverUrl, Host, NodeName};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
@@ -42,7 +42,7 @@ pub(super) async fn behaviour(
     let (apiservers, service, dns, pod_nodes, proxies, pinned) = tokio::join!(
         join_all(ready.map(|master| probe_apiserver(access, master, &kubelets))),
         kubernetes_service_addresses(access),
-        ClusterDns::read(access),
+        cluster_dns(access),
         nodes_that_take(access, &Value::Null),
         kube_proxies(access, &found, nodes),
         pinned_daemons(spec, access),

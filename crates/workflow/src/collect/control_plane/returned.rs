@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use etcdha_clients::apiserver::ListedNode;
-use etcdha_clients::etcd::MemberView;
 use etcdha_inventory::matching::{is_listed_as, is_node_of};
+use etcdha_model::etcd::MemberView;
+use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{MemberSpec, NodeName, Topology};
 use futures_util::future::join_all;
 

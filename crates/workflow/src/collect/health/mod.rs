@@ -15,7 +15,7 @@ use etcdha_inventory::certificate_files::APISERVER;
 use etcdha_inventory::programs::{LintViolation, NodeHealth};
 use etcdha_inventory::{Access, EtcdSetup, Fact, Part};
 use etcdha_model::{MemberSpec, Role};
-use etcdha_plan::{BootstrapKubelet, KUBELET_CONF};
+use etcdha_steps::{BootstrapKubelet, KUBELET_CONF};
 
 use super::{Collector, hosts};
 use crate::Cluster;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::{ApiAccess, NotReady, component_health, readiness};
+use etcdha_engine::load_credentials;
 use etcdha_host::Hosts;
 use etcdha_host::files::FileError;
 use etcdha_host::probe::{self, ProbeRequest};
@@ -13,8 +14,8 @@ use etcdha_inventory::matching::endpoint_owner;
 use etcdha_inventory::programs::{ApiRequest, FrozenProcess, RequestFailure, RunningComponent};
 use etcdha_manifest::kubeadm::server_of;
 use etcdha_model::{Endpoint, Host, file_text};
-use etcdha_plan::{CredentialFiles, KUBELET_CONF};
 use etcdha_planner::credentials::ADMIN_CONF;
+use etcdha_steps::{CredentialFiles, KUBELET_CONF};
 use futures_util::future::join_all;
 use zeroize::Zeroizing;
 
@@ -99,7 +100,7 @@ fn ways_to_api(
             on: node.name.to_string(),
             path: path.into(),
         };
-        if let Ok(credentials) = files.load(std::slice::from_ref(node))
+        if let Ok(credentials) = load_credentials(&files, std::slice::from_ref(node))
             && !is_down
             && ways.iter().all(|(known, _)| *known != server)
         {

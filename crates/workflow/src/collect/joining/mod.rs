@@ -8,20 +8,19 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use etcdha_clients::etcd::{
-    ClusterAccess, ClusterError, ClusterView, MemberView, verify_consistency,
-};
+use etcdha_clients::etcd::{ClusterAccess, verify_consistency};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::http::request::HttpTls;
 use etcdha_host::node::Node;
-use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{Hosts, http, parallel_map, probe, systemd};
+use etcdha_host::{Hosts, http, parallel_map, probe, systemd, tcp};
 use etcdha_inventory::joining::{
     CaFileState, ConsistencyError, Joining, JoiningHost, JoiningService, PortState,
 };
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{CaCopy, Inventory, MANIFEST_DIR, PairState, PeerCa};
 use etcdha_manifest::{EtcdService, attempt_of, holds_etcd_pod};
+use etcdha_model::etcd::{ClusterError, ClusterView, MemberView};
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{MemberSpec, file_text};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, Strictness, kinds_of};
@@ -37,10 +36,9 @@ use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::peer_ca;
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
 use crate::hosts::{etcd_service, identity};
-use crate::new_host;
 use crate::node::cgroups;
 use crate::request::MemberAddRequest;
-use crate::{Cluster, ObserveError};
+use crate::{Cluster, ObserveError, new_host};
 
 /// How long a host may take to answer or refuse a connection.
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -2,15 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, Rejection};
+use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, service_file};
-use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{probe, systemd};
+use etcdha_host::{probe, systemd, tcp};
 use etcdha_inventory::lost_address::{LostAddress, MARKER, Move, NodeFiles};
-use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
-use etcdha_inventory::{Fact, Inventory};
+use etcdha_inventory::{EtcdSetup, Fact, Inventory, MANIFEST_DIR};
 use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_model::etcd::{ClusterError, Rejection};
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{Host, MemberId, MemberSpec, RefusalId};
 use etcdha_pki::CertificateAuthority;
 use etcdha_planner::commands::update::no_ca;

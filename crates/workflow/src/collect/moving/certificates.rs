@@ -5,9 +5,9 @@ use etcdha_inventory::{PairState, PeerCa};
 use etcdha_model::{MemberSpec, RefusalId};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{Strictness, kinds_of};
-use etcdha_plan::LeafIssue;
 use etcdha_planner::issuing::{LeafDestination, assign_peer_ca, chain_would_drop, leaf_issue};
 use etcdha_planner::member_files::pair_in;
+use etcdha_steps::LeafIssue;
 use jiff::Timestamp;
 
 use crate::certs::chain::bypassed_issuer;

@@ -6,9 +6,9 @@
 
 use std::net::IpAddr;
 
-use etcdha_clients::etcd::MemberView;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_manifest::node_address::node_address;
+use etcdha_model::etcd::MemberView;
 use etcdha_model::{Host, MemberSpec};
 
 use crate::ObserveError;

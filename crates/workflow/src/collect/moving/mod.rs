@@ -6,11 +6,12 @@ mod kubeadm_node;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::files::FileError;
-use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_host::tcp;
 use etcdha_inventory::moving::{MovedFiles, Moving, addresses, rewrite};
 use etcdha_inventory::repointing::Repointing;
 use etcdha_inventory::{EtcdSetup, Fact, Inventory, RestartedBy};
 use etcdha_manifest::readdress_service;
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{Host, MemberSpec};
 use etcdha_pki::CertificateAuthority;
 use etcdha_planner::commands::update::{self, former_urls};

@@ -1,11 +1,13 @@
 //! Probes each etcd server as an apiserver would, with the TLS files on its node.
 
-use etcdha_clients::etcd::{self, Changes, ClusterAccess, ClusterError, Connection};
+use etcdha_clients::etcd::{self, ClusterAccess, Connection};
+use etcdha_engine::etcd_access;
 use etcdha_host::Hosts;
 use etcdha_host::node::Node;
 use etcdha_inventory::repointing::{EtcdProbe, Migration};
 use etcdha_model::ClientUrl;
-use etcdha_plan::EtcdUse;
+use etcdha_model::etcd::{Changes, ClusterError};
+use etcdha_steps::EtcdUse;
 
 /// Key prefixes that their writers renew within seconds, or that nothing relies on.
 const EPHEMERAL_PREFIXES: [&str; 3] = ["leases/", "masterleases/", "events/"];
@@ -19,7 +21,7 @@ pub(super) async fn probe_servers(
     urls: &[ClientUrl],
     stand_in: impl Fn(&ClientUrl) -> Option<ClientUrl>,
 ) -> Vec<(ClientUrl, Result<EtcdProbe, String>)> {
-    let access = etcd.access(hosts, node, hosts.request_timeout());
+    let access = etcd_access(etcd, hosts, node, hosts.request_timeout());
     let mut found = Vec::new();
     for url in urls {
         let other = stand_in(url);
@@ -55,7 +57,7 @@ async fn probe(url: &ClientUrl, access: &ClusterAccess) -> Result<EtcdProbe, Clu
 
 /// Client URLs of every member of an etcd.
 pub(super) async fn listed_urls(hosts: &Hosts, node: &Node, etcd: &EtcdUse) -> Vec<ClientUrl> {
-    let Ok(access) = etcd.access(hosts, node, hosts.request_timeout()) else {
+    let Ok(access) = etcd_access(etcd, hosts, node, hosts.request_timeout()) else {
         return Vec::new();
     };
     let view = etcd::observe(&access).await;
@@ -91,8 +93,7 @@ async fn first_connection(
     node: &Node,
     etcd: &EtcdUse,
 ) -> Result<Connection, String> {
-    let access = etcd
-        .access(hosts, node, hosts.request_timeout())
+    let access = etcd_access(etcd, hosts, node, hosts.request_timeout())
         .map_err(|error| error.to_string())?;
     let mut last = "it has no etcd server".to_owned();
     for url in &access.endpoints {

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use etcdha_inventory::repointing::LastRepoint;
 use etcdha_model::NodeName;
-use etcdha_plan::{Action, ClusterRecord, FileExpectation, Receipt, StepState};
 use etcdha_planner::request::ServerSelection;
+use etcdha_steps::{Action, ClusterRecord, FileExpectation, Receipt, StepState};
 
 use crate::Cluster;
 use crate::hosts::identity;

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use etcdha_clients::apiserver::ensure_ready;
-use etcdha_clients::etcd::{ClusterAccess, ClusterView, observe as observe_members};
+use etcdha_clients::etcd::{ClusterAccess, observe as observe_members};
+use etcdha_engine::apiserver_access;
 use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, backup_name};
@@ -17,11 +18,12 @@ use etcdha_inventory::apiserver_manifest::{
 };
 use etcdha_inventory::matching::server_names;
 use etcdha_inventory::repointing::{DesiredManifest, RepointedNode, Repointing, Serving};
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::request::RepointRequest;
 use etcdha_model::{ClientUrl, ClusterId, Host, MemberSpec, RefusalId, advice};
-use etcdha_plan::{ApiserverTarget, ClusterRecord};
 use etcdha_planner::commands::repoint::desired;
 use etcdha_planner::request::ServerSelection;
+use etcdha_steps::{ApiserverTarget, ClusterRecord};
 use futures_util::future::join_all;
 
 use self::etcd::{compare_clusters, listed_urls, probe_servers};
@@ -185,9 +187,13 @@ impl Observer<'_> {
     }
 
     async fn ready(&self, target: &ApiserverTarget) -> Result<(), String> {
-        let access = target
-            .access(self.hosts, self.nodes, self.hosts.request_timeout())
-            .map_err(|error| error.to_string())?;
+        let access = apiserver_access(
+            &target,
+            self.hosts,
+            self.nodes,
+            self.hosts.request_timeout(),
+        )
+        .map_err(|error| error.to_string())?;
         ensure_ready(&access).await
     }
 

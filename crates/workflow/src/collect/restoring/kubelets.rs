@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use etcdha_clients::apiserver::{ListedNode, list_nodes};
+use etcdha_clients::apiserver::list_nodes;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::node_names;
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::restoring::{InspectedSnapshot, ObservedKubelet, Registration};
 use etcdha_model::MemberSpec;
-use etcdha_plan::KUBELET_CONF;
+use etcdha_model::kubernetes::ListedNode;
+use etcdha_steps::KUBELET_CONF;
 
 use super::ClusterRestoreRequest;
 use super::snapshot::snapshot_file;

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::{client_writes, v2_keys};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::staged_dir::is_same_mount;
@@ -11,11 +12,11 @@ use etcdha_inventory::restoring::{ObservedData, ObservedMember};
 use etcdha_inventory::supervisor::{FoundEtcd, MemberSupervisor};
 use etcdha_model::MemberSpec;
 use etcdha_pki::inspect::first_certificate;
-use etcdha_plan::{MARK, client_writes, v2_keys};
 use etcdha_planner::commands::restore::cluster::LastWrites;
 use etcdha_planner::commands::restore::cluster::urls::{certificate_file, client_url};
 use etcdha_planner::commands::restore::member::RequestedOwner;
 use etcdha_planner::loss::data::SIBLING_INFIX;
+use etcdha_steps::MARK;
 
 use super::ClusterRestoreRequest;
 use crate::Cluster;

@@ -17,21 +17,23 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::ensure_ready;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::apiserver_access;
 use etcdha_host::Hosts;
 use etcdha_host::files::FileError;
-use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_host::tcp::probe;
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::restoring::{
     FoundEncryption, InspectedSnapshot, ObservedApiserver, Restoring,
 };
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{MemberSpec, NodeName};
 use etcdha_pki::Name;
 use etcdha_pki::inspect::first_certificate;
-use etcdha_plan::SET_ASIDE;
 use etcdha_planner::commands::restore::cluster::ClusterRestore;
 use etcdha_planner::member_files::MANIFEST_MODE;
+use etcdha_steps::SET_ASIDE;
 use futures_util::future::join_all;
 use members::observed_member;
 pub use members::{last_writes, supervisor_of};
@@ -191,10 +193,12 @@ async fn apiserver(
         select_credentials(&spec.hosts, member, &manifest.settings, candidates, &nodes).await;
     seen.ready = match &seen.target {
         None => Err("there is no CA to verify it with".to_owned()),
-        Some(target) => match target.access(&spec.hosts, &nodes, spec.hosts.request_timeout()) {
-            Ok(access) => ensure_ready(&access).await,
-            Err(error) => Err(error.to_string()),
-        },
+        Some(target) => {
+            match apiserver_access(&target, &spec.hosts, &nodes, spec.hosts.request_timeout()) {
+                Ok(access) => ensure_ready(&access).await,
+                Err(error) => Err(error.to_string()),
+            }
+        }
     };
     Ok(seen)
 }
@@ -227,7 +231,7 @@ async fn kubeadm_lacks_state(
 
 #[cfg(test)]
 mod tests {
-    use etcdha_host::node::HOST_STATE;
+    use etcdha_model::host::HOST_STATE;
 
     use super::*;
 

@@ -2,10 +2,12 @@
 //!
 //! Invariant: a member that answers with an error runs. Only silence counts as a member that is down.
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection, Rejection};
+use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::snapshot::history::KubeSystem;
-use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_host::tcp::probe;
 use etcdha_inventory::restoring::{ObservedMember, RunningMember, UnreadableMember};
+use etcdha_model::etcd::{ClusterError, Rejection};
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{ClientUrl, Host, NodeName};
 use etcdha_planner::commands::restore::cluster::urls::url_to_ask;
 use futures_util::future::join_all;

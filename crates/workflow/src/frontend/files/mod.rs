@@ -20,8 +20,8 @@ use etcdha_manifest::frontend_job::{
     FrontendJob, FrontendJobError, render_static_pod, render_unit,
 };
 use etcdha_model::{ClusterSpec, Frontend, MemberSpec, PlaneChoice, decode_text};
-use etcdha_plan::SetDrained;
 use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE};
+use etcdha_steps::SetDrained;
 
 pub(crate) use hosts::{
     HOSTS, hosts, is_first_master, name_conflict, names, port_differs, resolves_to_self,

@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_manifest::frontend::hosts;
 use etcdha_manifest::frontend_job;
 use etcdha_model::{Frontend, RefusalId};
-use etcdha_plan::{Action, FileExpectation, RemoveFile, SetService, StopService};
+use etcdha_steps::{Action, FileExpectation, RemoveFile, SetService, StopService};
 
 use super::observe::{ObservedNode, UNIT, is_hosts_file};
 use crate::Refusal;

@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_manifest::frontend::hosts;
 use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Frontend, Host, MemberSpec, RefusalId, Role, file_bytes};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, FileExpectation, SetKernel, StartService, Step, WaitFrontend, WriteFile,
 };
 

@@ -9,14 +9,14 @@ use etcdha_balancer::dataplane::plan::Operation;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
-use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat, systemd};
+use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat, systemd, tcp};
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend_job;
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{
     ClusterSpec, Drains, Endpoint, Frontend, MemberSpec, NodeName, RealServer, VirtualService,
 };
-use etcdha_plan::KUBELET_CONF;
+use etcdha_steps::KUBELET_CONF;
 
 use super::InstallRequest;
 use super::deployment::Deployment;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use etcdha_model::{RefusalId, counted};
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use super::InstallRequest;
 use super::deployment::Deployment;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use etcdha_manifest::frontend::hosts;
 use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Frontend, Host, counted};
-use etcdha_plan::{Action, FileExpectation, Plan, RemoveDir, SetKernel, Step, WriteFile};
+use etcdha_steps::{Action, FileExpectation, Plan, RemoveDir, SetKernel, Step, WriteFile};
 
 use super::InstallRequest;
 use super::actions::{at_path, hosts_unusable, is_ours, removal, stop_unit};
@@ -15,9 +15,8 @@ use super::observe::{
     FoundFile, KernelFacts, ObservedNode, is_hosts_file, selected_nodes, with_own_file,
 };
 use super::preflight::ensure_distinct_roots;
-use crate::Refusal;
-use crate::frontend;
 use crate::frontend::files::{CONFIG_DIR, HOSTS, STATE_DIR, all_paths, config_path, unit_path};
+use crate::{Refusal, frontend};
 
 /// Plans the removal; nodes in reverse order.
 ///

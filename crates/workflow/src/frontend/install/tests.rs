@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use etcdha_model::{ClusterSpec, Drains, Frontend};
-use etcdha_plan::{Action, InstallProgram, Plan};
+use etcdha_steps::{Action, InstallProgram, Plan};
 
 use super::*;
 use crate::Refusal;

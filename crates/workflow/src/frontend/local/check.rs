@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use etcdha_balancer::dataplane::{forward_drop_chain, has_legacy_filter_table};
 use etcdha_host::http::keep_alive::{RequestError, TlsTrust, get_status};
-use etcdha_host::tcp::TcpProbeResult;
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{Diagnostic, Frontend, PlaneChoice, Severity, counted};
 use tokio::task::JoinSet;

@@ -11,7 +11,7 @@ use etcdha_balancer::dataplane::plan::DesiredState;
 use etcdha_balancer::dataplane::{KernelService, KernelState};
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{Drains, DrainsError, Frontend, RealServer, RefusalId, ServiceKey};
-use etcdha_plan::SetDrained;
+use etcdha_steps::SetDrained;
 
 use crate::Refusal;
 

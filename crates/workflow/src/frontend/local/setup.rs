@@ -7,8 +7,8 @@ use std::time::Duration;
 use etcdha_balancer::dataplane::nft::NftError;
 use etcdha_balancer::dataplane::plan::{self, DesiredState, Operation};
 use etcdha_balancer::dataplane::{DataPlane, DataPlaneError, KernelState, desired_state};
-use etcdha_host::Hosts;
-use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_host::{Hosts, tcp};
+use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{Drains, Frontend, PlaneChoice, RefusalId, ServiceKey, VirtualService};
 use tokio::task::JoinSet;
 

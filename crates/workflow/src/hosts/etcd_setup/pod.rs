@@ -10,8 +10,8 @@ pub(crate) use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd};
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::etcd_declared::QUOTA_FLAG;
 use etcdha_model::EtcdVersion;
-use etcdha_plan::SET_ASIDE;
 use etcdha_planner::member_files::MANIFEST_MODE;
+use etcdha_steps::SET_ASIDE;
 
 use super::REQUIRED_FILE_FLAGS;
 use super::manifests::EtcdManifests;

@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
-use etcdha_host::node::{DataDirState, Node};
+use etcdha_host::node::Node;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_host::{Host, HostPath, files};
 use etcdha_manifest::lint::{
     CertificateFact, DataDirFact, Evidence, MemberIdentity, PathFact, RequiredEvidence,
 };
 use etcdha_model::NodeName;
+use etcdha_model::host::DataDirState;
 use etcdha_pki::inspect::{self, CLIENT_AUTH, CertificateFacts, IssuerMismatch, SERVER_AUTH};
 use zeroize::Zeroizing;
 

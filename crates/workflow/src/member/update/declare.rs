@@ -7,11 +7,10 @@ use std::path::Path;
 use etcdha_host::{files, stat};
 use etcdha_manifest::member_lists::{with_addresses, with_setting};
 use etcdha_model::{ClusterSpec, Host, NodeName, RefusalId};
-use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_steps::{FileExpectation, WriteFile};
 
-use crate::ObserveError;
-use crate::Refusal;
 use crate::config::writable::ensure_writable;
+use crate::{ObserveError, Refusal};
 
 /// Returns `spec` with the member moved to `address`. With `keeps_old`, it has both.
 pub fn moved(

@@ -1,9 +1,9 @@
 //! Plans the kernel modules and settings of a host, both now and for every boot.
 
-use etcdha_host::kernel::KernelChange;
 use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE};
 use etcdha_model::RefusalId;
-use etcdha_plan::{Action, ChangeKernel};
+use etcdha_model::host::KernelChange;
+use etcdha_steps::{Action, ChangeKernel};
 
 use super::{FILE_HEADER, HostToPrepare, write};
 use crate::Refusal;

@@ -11,10 +11,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::node::Node;
-use etcdha_host::node::check::{CheckedHost, MODULES_FILE, Rule, SETTINGS_FILE, evaluate};
+use etcdha_host::node::check::{CheckedHost, MODULES_FILE, SETTINGS_FILE, evaluate};
 use etcdha_host::{parallel_map, stat};
+use etcdha_model::host::Rule;
 use etcdha_model::{ClusterSpec, NodeName, RefusalId, counted};
-use etcdha_plan::{Action, FileExpectation, Plan, Step, WriteFile};
+use etcdha_steps::{Action, FileExpectation, Plan, Step, WriteFile};
 
 use self::kernel::{modules, settings};
 use self::names::{name_notes, names};

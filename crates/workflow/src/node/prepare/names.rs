@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName};
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, counted, file_text};
-use etcdha_plan::Action;
+use etcdha_steps::Action;
 
 use super::{HostToPrepare, write};
 use crate::Refusal;

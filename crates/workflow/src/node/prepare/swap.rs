@@ -1,10 +1,10 @@
 //! Plans turning off the swap of a host that runs pods, both now and for every boot.
 
-use etcdha_host::kernel::KernelChange;
 use etcdha_host::node::check::{CheckedHost, SwapPolicy, is_swap_line, swap_drop_in};
+use etcdha_model::host::KernelChange;
 use etcdha_model::request::Query;
 use etcdha_model::{RefusalId, file_text};
-use etcdha_plan::{Action, ChangeKernel};
+use etcdha_steps::{Action, ChangeKernel};
 
 use super::{DISABLED_PREFIX, FILE_HEADER, FSTAB, HostToPrepare, write};
 use crate::Refusal;

@@ -1,7 +1,7 @@
 //! Tests of what a rollback keeps, for receipts of this release and of 0.1.0.
 
 use etcdha_pki::{CaRequest, CaSection, PrivateKey, Subject, issue_ca};
-use etcdha_plan::{
+use etcdha_steps::{
     AddLearner, CaTarget, CreatedFile, FileBackup, FileExpectation, InstallCa, JoinTarget, Plan,
     PrepareDataDir, Promote, StepState, WriteFile,
 };

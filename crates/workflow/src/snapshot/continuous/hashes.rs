@@ -11,8 +11,9 @@
 use std::convert::Infallible;
 use std::time::Instant;
 
-use etcdha_clients::etcd::{ClusterError, Connection};
+use etcdha_clients::etcd::Connection;
 use etcdha_formats::snapshot::RecordedHash;
+use etcdha_model::etcd::ClusterError;
 use etcdha_model::{EtcdVersion, Revision};
 use tokio::time::sleep;
 

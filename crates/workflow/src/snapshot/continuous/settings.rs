@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, Connection, Versions};
+use etcdha_clients::etcd::{self, ClusterAccess, Connection, Versions};
 use etcdha_formats::snapshot::segments::Settings;
 use etcdha_model::EtcdVersion;
+use etcdha_model::etcd::ClusterError;
 
 use crate::snapshot::files::files_in_use;
 use crate::snapshot::save::{SaveRequest, run_blocking};

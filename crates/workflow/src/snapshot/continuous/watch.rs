@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use etcdha_clients::etcd::{ClusterError, Connection, Watch, Watched};
+use etcdha_clients::etcd::{Connection, Watch, Watched};
 use etcdha_formats::snapshot::segments::Changes;
 use etcdha_host::dial::Reading;
+use etcdha_model::etcd::ClusterError;
 use etcdha_model::{ClientUrl, Revision};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;

@@ -7,13 +7,14 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::Arc;
 
-use etcdha_clients::etcd::{ClusterError, Connection};
+use etcdha_clients::etcd::Connection;
 use etcdha_formats::snapshot::restore::Image;
 use etcdha_formats::snapshot::{
     HashKv, LeasesAndAuth, SnapshotError, SnapshotRecord, hash_kv, hash_kv_compacted_at,
     leases_and_auth,
 };
 use etcdha_model::Revision;
+use etcdha_model::etcd::ClusterError;
 
 use crate::snapshot::inspect::SnapshotReadError;
 use crate::snapshot::source::Source;

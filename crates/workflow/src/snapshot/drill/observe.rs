@@ -4,12 +4,11 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use etcdha_host::files;
-use etcdha_host::{scratch_dir, space};
+use etcdha_host::{files, scratch_dir, space};
 use etcdha_inventory::restoring::MemberTarget;
 use etcdha_model::PeerUrl;
-use etcdha_plan::InitialPeer;
 use etcdha_planner::commands::restore::member::{MemberRestore, RequestedOwner};
+use etcdha_steps::InitialPeer;
 
 use super::{DrillRequest, EtcdProgram, NAME};
 use crate::hosts::files::operator_node;

@@ -8,8 +8,8 @@ use etcdha_formats::snapshot::restore::SnapshotSummary;
 use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_model::request::{Backup, SnapshotRequest};
 use etcdha_model::{EtcdVersion, RefusalId, advice, bytes as size};
-use etcdha_plan::RestoreDataDir;
 use etcdha_planner::commands::restore::member::restore_step;
+use etcdha_steps::RestoreDataDir;
 
 use super::observe::Observed;
 use super::{DrillRequest, EtcdProgram, SpotKey};
@@ -234,14 +234,14 @@ mod tests {
     use std::sync::Arc;
 
     use etcdha_formats::snapshot::example_record as record;
-    use etcdha_plan::{InitialPeer, OwnerIds};
+    use etcdha_inventory::restoring::{Digest, MemberTarget, ObservedDir, Occupancy};
+    use etcdha_planner::commands::restore::member::{MemberRestore, RequestedOwner};
+    use etcdha_steps::{InitialPeer, OwnerIds};
 
     use super::super::observe::ObservedScratch;
     use super::*;
     use crate::hosts::files::operator_node;
     use crate::snapshot::restore::RestoreRequest;
-    use etcdha_inventory::restoring::{Digest, MemberTarget, ObservedDir, Occupancy};
-    use etcdha_planner::commands::restore::member::{MemberRestore, RequestedOwner};
 
     const OWNER: OwnerIds = OwnerIds { uid: 0, gid: 0 };
 

@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use etcdha_clients::etcd::ClusterError;
+use etcdha_engine::{Context, Executor, Progress, StepError};
 use etcdha_formats::snapshot::HashKv;
 use etcdha_host::files::FileError;
 use etcdha_host::process::kill_by_arg_prefix;
 use etcdha_host::scratch_dir::{ScratchDir, leftovers};
 use etcdha_model::Revision;
-use etcdha_plan::{Action, Context, Executor, Progress, Step, StepError, TargetDir};
+use etcdha_model::etcd::ClusterError;
+use etcdha_steps::{Action, Step, TargetDir};
 
 use super::NAME;
 use super::compare::{Check, CompareError, compare, file_facts};

@@ -163,7 +163,7 @@ impl Server {
     pub(super) async fn connect(
         &self,
         timeout: Duration,
-    ) -> Result<Connection, etcdha_clients::etcd::ClusterError> {
+    ) -> Result<Connection, etcdha_model::etcd::ClusterError> {
         let access = ClusterAccess {
             timeout,
             ..self.access.clone()

@@ -6,9 +6,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use etcdha_clients::etcd::{ClusterError, Connection, KeyAt};
-use etcdha_model::Revision;
-use etcdha_model::Sha256;
+use etcdha_clients::etcd::{Connection, KeyAt};
+use etcdha_model::etcd::ClusterError;
+use etcdha_model::{Revision, Sha256};
 
 /// Separates a key from the digest of its value.
 const DIGEST: &str = "=sha256:";

@@ -1,10 +1,8 @@
 //! Chooses the hosts whose files go into a backup, and has each of them encrypt its own.
 
-use etcdha_inventory::backup_files::signer_in;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::MemberInfo;
 use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_formats::snapshot::saved_files::{
     FilePurpose, MissingFile, Origin, SavedFile, SavedFiles, SavedHost, is_plain_path,
@@ -13,7 +11,9 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, parallel_map, program, stat, transfer};
 use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::backup_files::signer_in;
 use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::etcd::MemberInfo;
 use etcdha_model::{MemberSpec, ServiceSpec, Sha256, bytes, hex};
 
 use super::host::{etcd_setup, of_master, of_member, pod_of};

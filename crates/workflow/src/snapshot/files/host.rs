@@ -1,18 +1,19 @@
 //! Lists what a backup needs of one host. Nothing is encrypted here.
 
-use etcdha_inventory::backup_files::{
-    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_EXTRA_FLAGS, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG,
-    SIGNERS, is_foreign_manifest, signer_in,
-};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use etcdha_engine::is_lost;
 use etcdha_formats::snapshot::saved_files::{
     FilePurpose, MissingFile, SavedFile, SavedFiles, SavedHost, is_plain_path,
 };
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
+use etcdha_inventory::backup_files::{
+    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_EXTRA_FLAGS, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG,
+    SIGNERS, is_foreign_manifest, signer_in,
+};
 use etcdha_inventory::nodes::SharedFiles;
 use etcdha_inventory::restoring::FoundEncryption;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
@@ -20,11 +21,9 @@ use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
 use etcdha_pki::{RevocationList, key_beside};
-use etcdha_plan::is_lost;
 
-use crate::hosts::encryption;
 use crate::hosts::pod_files::{add_pod, files_below, lacking_files};
-use crate::hosts::{etcd_service, kubelet};
+use crate::hosts::{encryption, etcd_service, kubelet};
 
 /// The files of a master's kubelet.
 const KUBELET_FILES: [&str; 5] = [

@@ -6,9 +6,9 @@ use std::fs::File;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use etcdha_engine::{Context, StepError};
 use etcdha_host::node::Node;
 use etcdha_inventory::restoring::{MemberTarget, Occupancy};
-use etcdha_plan::{Context, StepError};
 use etcdha_planner::commands::restore::member::{MemberRestore, restore_step};
 pub use observe::{ObserveError, observe};
 pub(crate) use observe::{observe_dir, owner, reserve_space, snapshot, writer_on};

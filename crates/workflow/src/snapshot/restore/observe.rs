@@ -8,19 +8,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use etcdha_engine::Context;
 use etcdha_formats::datadir::bolt::{Image, Trailer};
 use etcdha_formats::snapshot::digest_while;
 use etcdha_formats::snapshot::restore::{RestoreError, summarize};
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{DataDirState, Node};
+use etcdha_host::node::Node;
 use etcdha_host::staged_dir::is_staging_name;
 use etcdha_host::stat::{self, FileKind, FileStat};
 use etcdha_host::{Host, HostPath};
 use etcdha_inventory::restoring::{Digest, MemberTarget, ObservedDir, ObservedSnapshot, Occupancy};
 use etcdha_model::hex;
-use etcdha_plan::{Context, EmptyDir, OwnerIds};
-
+use etcdha_model::host::DataDirState;
 use etcdha_planner::commands::restore::member::RequestedOwner;
+use etcdha_steps::{EmptyDir, OwnerIds};
 
 use super::RestoreRequest;
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use etcdha_clients::etcd::{ClusterView, MemberView};
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::request::{Backup, Query, SnapshotRequest};
 use etcdha_model::{ClientUrl, MemberId, RefusalId, advice};
 use etcdha_planner::guards::health::ensure_user_is_accepted;
@@ -126,7 +126,7 @@ fn no_candidate(view: &ClusterView) -> Refusal {
 mod tests {
     use std::time::Duration;
 
-    use etcdha_clients::etcd::{Alarm, MemberInfo, MemberStatus};
+    use etcdha_model::etcd::{Alarm, MemberInfo, MemberStatus};
     use etcdha_model::{ClusterId, Revision};
 
     use super::*;
@@ -159,7 +159,7 @@ mod tests {
             status: is_up.then_some(status).ok_or_else(down),
             read: is_up.then_some(Duration::ZERO).ok_or_else(down),
             seen_at: None,
-            evidence: etcdha_clients::etcd::Evidence::default(),
+            evidence: etcdha_model::etcd::Evidence::default(),
         }
     }
 

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterView, Connection};
+use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::snapshot::HashKv;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClientUrl, Revision};
 
 /// How often to ask a member that has not applied the snapshot's last revision yet.

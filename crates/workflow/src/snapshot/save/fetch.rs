@@ -5,11 +5,12 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection};
+use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::snapshot::{ReceiveError, Received, Receiver};
 use etcdha_host::files::FileError;
 use etcdha_host::scratch;
 use etcdha_host::staged::{Spool, StagedFile};
+use etcdha_model::etcd::ClusterError;
 use tokio::sync::mpsc;
 
 use super::choose::Candidate;

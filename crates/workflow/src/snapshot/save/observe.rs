@@ -2,13 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::{
-    self, ClusterAccess, ClusterError, ClusterView, Connection, V2Contents,
-};
+use etcdha_clients::etcd::{self, ClusterAccess, Connection};
 use etcdha_clients::s3::{S3Access, S3Client, S3Error};
 use etcdha_formats::snapshot::packing::{self, PackOptions};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::{scratch, space};
+use etcdha_model::etcd::{ClusterError, ClusterView, V2Contents};
 use etcdha_model::{ClientUrl, MemberId, ObjectLocation, SnapshotLocation};
 use jiff::Timestamp;
 

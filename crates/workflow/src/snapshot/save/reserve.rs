@@ -3,11 +3,11 @@
 use std::io;
 use std::path::Path;
 
-use etcdha_clients::etcd::MemberView;
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::files::FileError;
-use etcdha_host::node::HOST_STATE;
 use etcdha_host::{space, stat};
+use etcdha_model::etcd::MemberView;
+use etcdha_model::host::HOST_STATE;
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{EtcdSpec, ServiceSpec, bytes};
 

@@ -1,7 +1,7 @@
 //! Plans a save: which members to try, in which order, and where the file goes. Pure.
 
-use etcdha_clients::etcd::ClusterView;
 use etcdha_formats::snapshot::packing::PackOptions;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{RefusalId, SnapshotLocation, bytes};
 use etcdha_planner::findings::v2_keys;
 

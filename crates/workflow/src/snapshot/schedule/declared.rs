@@ -11,7 +11,7 @@ use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
 use etcdha_manifest::snapshot_job::is_declared;
 use etcdha_model::{BackupSpec, MemberSpec, file_text};
-use etcdha_plan::Step;
+use etcdha_steps::Step;
 use zeroize::Zeroizing;
 
 use super::host_files::{ScheduleError, refused};

@@ -9,8 +9,8 @@ use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{ClusterSpec, RefusalId, Sha256};
-use etcdha_plan::CopySecret;
 use etcdha_planner::member_files::{ca_in, pair_in};
+use etcdha_steps::CopySecret;
 use zeroize::Zeroizing;
 
 use crate::Refusal;

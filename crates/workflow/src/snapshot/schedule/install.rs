@@ -17,11 +17,11 @@ use etcdha_manifest::snapshot_job::{
 };
 use etcdha_model::RefusalId;
 use etcdha_model::request::{Query, WorkflowRequest};
-use etcdha_plan::{
+use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE};
+use etcdha_steps::{
     Action, CopySecret, FileExpectation, FileToPut, FirstSegment, FirstSnapshot, Plan, PutFiles,
     RemoveFile, SetService, Step, Target, WriteFile,
 };
-use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE};
 
 use super::observe::Observed;
 use crate::Refusal;

@@ -8,7 +8,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::check::listeners;
 use etcdha_host::systemd;
 use etcdha_manifest::snapshot_job::is_ours;
-use etcdha_plan::Action;
+use etcdha_steps::Action;
 
 use super::host_files::{ScheduleError, carried_on};
 use super::install::{

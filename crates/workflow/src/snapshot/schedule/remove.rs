@@ -11,7 +11,7 @@ use etcdha_host::{stat, systemd};
 use etcdha_manifest::snapshot_job::is_ours;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{NodeName, RefusalId};
-use etcdha_plan::{Action, Plan, SetService, Step, StopService};
+use etcdha_steps::{Action, Plan, SetService, Step, StopService};
 
 use super::host_files::{COPIED_NAMES, COPIES, carried_on};
 use super::install::{

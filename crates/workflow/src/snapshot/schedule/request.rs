@@ -7,14 +7,15 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::schedule::Share;
-use etcdha_host::node::{HOST_STATE, Node};
+use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
+use etcdha_model::host::HOST_STATE;
 use etcdha_model::{
     ClusterSpec, MemberSpec, NodeName, ResourceList, Scheme, Sha256, SnapshotLocation,
 };
-use etcdha_plan::FileToPut;
+use etcdha_steps::FileToPut;
 use zeroize::Zeroizing;
 
 use super::host_files::{CARRIED_PREFIX, COPIED_NAMES, COPIES, HostFiles, ScheduleError};

@@ -8,7 +8,7 @@ use etcdha_host::files;
 use etcdha_host::node::Node;
 use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
 use etcdha_model::ResourceList;
-use etcdha_plan::InstallProgram;
+use etcdha_steps::InstallProgram;
 
 use super::*;
 use crate::hosts::program::HostProgram;

@@ -8,7 +8,7 @@ use etcdha_formats::snapshot::segments::{
 };
 use etcdha_formats::snapshot::{Reason, Retention};
 use etcdha_model::{RefusalId, SnapshotLocation, counted};
-use etcdha_plan::{Action, Plan, RemoveSegments, RemoveSnapshot, RemoveUpload, Step, Target};
+use etcdha_steps::{Action, Plan, RemoveSegments, RemoveSnapshot, RemoveUpload, Step, Target};
 use jiff::{SignedDuration, Timestamp};
 
 use super::histories::placements;

@@ -1,6 +1,6 @@
 //! Plans, as `--dry-run` prints them, and the results of applying them.
 
-use etcdha_plan::Action;
+use etcdha_steps::Action;
 use serde::Serialize;
 
 /// What would be done.

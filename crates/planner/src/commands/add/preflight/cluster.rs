@@ -1,7 +1,7 @@
 //! Checks that the running cluster can take new members.
 
-use etcdha_inventory::etcd::ClusterView;
 use etcdha_inventory::joining::ConsistencyError;
+use etcdha_model::etcd::ClusterView;
 use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, advice};
 
 use super::find;

@@ -1,9 +1,10 @@
 //! Checks that a joining host can run its member, and has nothing that is in the way.
 
 use etcdha_inventory::PairState;
-use etcdha_inventory::etcd::MemberView;
-use etcdha_inventory::joining::{CaFileState, DataDirState, JoiningHost, PortState};
+use etcdha_inventory::joining::{CaFileState, JoiningHost, PortState};
 use etcdha_manifest::is_unit_of;
+use etcdha_model::etcd::MemberView;
+use etcdha_model::host::DataDirState;
 use etcdha_model::{Fix, MemberSpec, Refusal, RefusalId, advice, bytes, shell_word};
 use etcdha_pki::CertificateKind;
 

@@ -3,8 +3,8 @@
 mod cluster;
 mod host;
 
-use etcdha_inventory::etcd::MemberView;
 use etcdha_inventory::joining::JoiningHost;
+use etcdha_model::etcd::MemberView;
 use etcdha_model::{PeerUrl, Refusal, RefusalId};
 
 use self::cluster::{

@@ -1,8 +1,8 @@
 //! Tests for when a member that could bootstrap a second cluster is restarted.
 
 use etcdha_examples::first_member;
-use etcdha_inventory::kubernetes::NodeState;
-use etcdha_plan::Plan;
+use etcdha_model::kubernetes::NodeState;
+use etcdha_steps::Plan;
 
 use super::fixtures::{facts, member, request};
 use crate::Planning;
@@ -21,7 +21,7 @@ fn planned(change: fn(&mut Planning<AddRequest>, &mut Facts)) -> Plan {
 
 fn lines(plan: &Plan) -> Vec<String> {
     let steps = plan.steps.iter();
-    let line = |step: &etcdha_plan::Step| {
+    let line = |step: &etcdha_steps::Step| {
         let tolerates = step.voters.unwrap().tolerates;
         format!("{}: {} [{tolerates}]", step.on, step.action)
     };
@@ -112,7 +112,7 @@ fn a_new_node_without_a_network_plugin_does_not_postpone_the_restart() {
 fn leadership_goes_to_a_new_member_by_name_because_its_id_is_not_known_yet() {
     let steps = planned(|_, _| ()).steps;
     let transfer = steps.iter().find_map(|step| match &step.action {
-        etcdha_plan::Action::MoveLeader(transfer) => Some(transfer),
+        etcdha_steps::Action::MoveLeader(transfer) => Some(transfer),
         _ => None,
     });
     assert_eq!(transfer.unwrap().to, None);

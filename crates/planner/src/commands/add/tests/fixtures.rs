@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use etcdha_inventory::PairState;
-use etcdha_inventory::etcd::{ClusterView, Evidence, MemberInfo, MemberStatus, MemberView};
 use etcdha_inventory::joining::{CaFileState, JoiningHost};
+use etcdha_model::etcd::{ClusterView, Evidence, MemberInfo, MemberStatus, MemberView};
 use etcdha_model::{ClusterId, MemberId, Revision};
 
 use crate::Planning;

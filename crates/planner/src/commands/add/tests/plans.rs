@@ -1,9 +1,10 @@
 //! Tests of the order of steps, for a first run and for resuming from every intermediate state.
 
-use etcdha_inventory::joining::{Account, DataDirState, JoiningService, PortState};
+use etcdha_inventory::joining::{JoiningService, PortState};
+use etcdha_model::host::{Account, DataDirState};
 use etcdha_model::{MemberId, Topology};
 use etcdha_pki::CertificateKind;
-use etcdha_plan::{Action, FileExpectation, Plan, Reversibility, WriteFile};
+use etcdha_steps::{Action, FileExpectation, Plan, Reversibility, WriteFile};
 
 use super::fixtures::{CLUSTER, facts, member, prepare, request, unstarted};
 use crate::Planning;

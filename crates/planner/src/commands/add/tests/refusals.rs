@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use etcdha_inventory::PairState;
-use etcdha_inventory::etcd::{Alarm, ClusterError};
 use etcdha_inventory::joining::{
-    Account, CaFileState, ConsistencyError, DataDirState, Inherited, JoiningService, Link,
-    PortState, SeparateLog,
+    CaFileState, ConsistencyError, Inherited, JoiningService, Link, PortState, SeparateLog,
 };
 use etcdha_manifest::EtcdService;
+use etcdha_model::etcd::{Alarm, ClusterError};
+use etcdha_model::host::{Account, DataDirState};
 use etcdha_model::{ClusterId, MemberId, Refusal, Topology};
 
 use super::fixtures::{CLUSTER, facts, member, request, unstarted};

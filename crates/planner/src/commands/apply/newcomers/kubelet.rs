@@ -15,7 +15,7 @@ use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{HostChange, flag_values};
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
 use etcdha_model::{ClusterSpec, Refusal, some_of};
-use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_steps::{FileExpectation, WriteFile};
 use serde_json::Value;
 
 use super::not_transferable;

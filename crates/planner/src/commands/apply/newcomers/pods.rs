@@ -14,7 +14,7 @@ use etcdha_manifest::kubeadm::component::{
 };
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
 use etcdha_model::{ClusterSpec, Host, MemberSpec, Refusal, RefusalId, Topology, counted, some_of};
-use etcdha_plan::{Action, UpdateKubeadmConfig};
+use etcdha_steps::{Action, UpdateKubeadmConfig};
 
 use super::not_transferable;
 use crate::commands::apply::endpoint::shared_endpoint;

@@ -9,7 +9,7 @@ use etcdha_manifest::etcd_edit::{FlagChanges, pod_with};
 use etcdha_manifest::kubeadm::component::{ComponentPod, FlagValues, HostChange};
 use etcdha_manifest::kubeadm::{KubeletConfiguration, RestoredSettings};
 use etcdha_model::{ClusterSpec, Host, MemberSpec, Refusal, RefusalId, Topology};
-use etcdha_plan::{ApiClient, FirstMember, MarkMaster};
+use etcdha_steps::{ApiClient, FirstMember, MarkMaster};
 use serde_json::Value;
 
 use super::kubelet::substitute_for_lacking;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use etcdha_inventory::etcd::Rejection;
 use etcdha_inventory::restoring::Restoring;
+use etcdha_model::etcd::Rejection;
 use etcdha_model::{Refusal, RefusalId};
 
 use super::ClusterRestore;

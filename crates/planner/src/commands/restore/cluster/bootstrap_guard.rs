@@ -7,7 +7,7 @@ use etcdha_inventory::restoring::Restoring;
 use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd, MemberSupervisor};
 use etcdha_manifest::bootstrap::joining_pod;
 use etcdha_model::Topology;
-use etcdha_plan::{Action, CredentialFiles, FileExpectation, SetKubeadmState, Step, Target};
+use etcdha_steps::{Action, CredentialFiles, FileExpectation, SetKubeadmState, Step, Target};
 
 use super::ClusterRestore;
 

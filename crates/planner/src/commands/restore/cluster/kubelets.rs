@@ -5,7 +5,7 @@
 
 use etcdha_inventory::restoring::{ObservedKubelet, Registration};
 use etcdha_model::some_of;
-use etcdha_plan::{Action, RestartProgram, Starter, Step, WaitLease};
+use etcdha_steps::{Action, RestartProgram, Starter, Step, WaitLease};
 
 use super::ClusterRestore;
 use crate::commands::apply::clients::api_of;

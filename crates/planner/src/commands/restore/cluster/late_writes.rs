@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use etcdha_inventory::restoring::Restoring;
 use etcdha_model::NodeName;
-use etcdha_plan::{StageData, VerifyNoWrites};
+use etcdha_steps::{StageData, VerifyNoWrites};
 
 use super::ClusterRestore;
 

@@ -4,7 +4,7 @@ use etcdha_formats::snapshot::history::Relation;
 use etcdha_inventory::restoring::Restoring;
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{ClusterId, Refusal, RefusalId, advice, some_of};
-use etcdha_plan::DataReplacement;
+use etcdha_steps::DataReplacement;
 
 use super::ClusterRestore;
 

@@ -6,7 +6,7 @@ use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::restoring::{Digest, ObservedSnapshot, Restoring};
 use etcdha_inventory::supervisor::MemberSupervisor;
 use etcdha_model::NodeName;
-use etcdha_plan::RestoredCluster;
+use etcdha_steps::RestoredCluster;
 
 use super::{ClusterRestore, preflight};
 use crate::commands::restore::member::downgrade_note;

@@ -17,7 +17,7 @@ use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd, MemberSupervisor};
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
 use etcdha_model::{ClusterId, NodeName, Refusal, RefusalId, advice};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, ApiserverTarget, DataSwap, Plan, RestoredCluster, SetService, StageData, StartPod,
     StartService, Step, StopPod, StopService, Target, VerifyRestored, VerifyWriteThrough,
     WaitApiserver, WaitRestored, WaitStopped,

@@ -8,7 +8,7 @@ use etcdha_inventory::restoring::{
 };
 use etcdha_inventory::supervisor::MemberSupervisor;
 use etcdha_model::{EtcdVersion, Host, MemberSpec, NodeName, PeerUrl, Refusal, RefusalId, advice};
-use etcdha_plan::{DataSwap, InitialPeer, RestoreDataDir, RestoredMember, StageData, SwapPaths};
+use etcdha_steps::{DataSwap, InitialPeer, RestoreDataDir, RestoredMember, StageData, SwapPaths};
 
 use super::plan::pod;
 use super::{ClusterRestore, preflight, urls};

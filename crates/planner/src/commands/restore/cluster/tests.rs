@@ -15,7 +15,7 @@ use etcdha_inventory::restoring::*;
 use etcdha_inventory::supervisor::{EtcdPod, EtcdUnit, FoundEtcd, MemberSupervisor};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId, Refusal, Revision};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, ApiserverTarget, CredentialFiles, OwnerIds, RestoreMark, Reversibility, StartPod,
 };
 

@@ -9,7 +9,7 @@ use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir, lacking_f
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, counted, file_text};
-use etcdha_plan::{
+use etcdha_steps::{
     Action, CopyFromMaster, InitFiles, KUBEADM_LEAVES, KUBELET_CONF, KubeadmWrite, PutFiles, Step,
     Transient,
 };

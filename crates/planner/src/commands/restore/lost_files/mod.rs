@@ -21,7 +21,7 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_inventory::repairing::{CaFile, Repairing};
 use etcdha_model::{ClusterId, ClusterSpec, NodeName, Refusal, RefusalId, advice, some_of};
-use etcdha_plan::{InitFiles, Plan, Step, Transient};
+use etcdha_steps::{InitFiles, Plan, Step, Transient};
 use external::ExternalRepair;
 pub use masters::KubeadmModel;
 pub use paths::paths_to_examine;

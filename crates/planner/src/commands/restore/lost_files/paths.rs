@@ -11,7 +11,7 @@ use etcdha_inventory::repairing::Repairing;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{NodeName, Refusal};
 use etcdha_pki::key_beside;
-use etcdha_plan::KUBEADM_LEAVES;
+use etcdha_steps::KUBEADM_LEAVES;
 
 use super::sources::Sources;
 use super::{RepairRequest, facts_of, masters};

@@ -7,7 +7,7 @@ use etcdha_inventory::host_files::certificates_dir;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::Refusal;
-use etcdha_plan::{Action, Starter, Step, WaitApi, WaitComponent};
+use etcdha_steps::{Action, Starter, Step, WaitApi, WaitComponent};
 
 use super::Repair;
 use crate::commands::apply::clients::api_of;

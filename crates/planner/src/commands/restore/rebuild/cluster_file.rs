@@ -12,7 +12,7 @@ use etcdha_model::{
     ClusterSpec, MemberSpec, MemberState, NodeName, Refusal, Role, SshDestination, Topology,
     decode_text, node_path,
 };
-use etcdha_plan::{Action, FileExpectation, FileToPut, PutFiles, Step, Target, WriteFile};
+use etcdha_steps::{Action, FileExpectation, FileToPut, PutFiles, Step, Target, WriteFile};
 
 use crate::commands::restore::disk::Disk;
 

@@ -9,7 +9,7 @@ use etcdha_inventory::remains::RebuildMarker;
 use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_manifest::etcd_declared::{QUOTA_FLAG, declared_settings};
 use etcdha_model::{ClusterId, ClusterSpec, MemberSpec, Refusal, RefusalId, Topology, advice};
-use etcdha_plan::{InitialPeer, MARK, RestoreMark, Step};
+use etcdha_steps::{InitialPeer, MARK, RestoreMark, Step};
 use jiff::Timestamp;
 
 use super::{RebuildRequest, facts_of};

@@ -14,7 +14,7 @@ use etcdha_model::{
     ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, advice, counted, some_of,
 };
 use etcdha_pki::ca_paths_of;
-use etcdha_plan::Step;
+use etcdha_steps::Step;
 
 use super::{RebuildRequest, facts_of};
 use crate::commands::restore::disk::{Disk, to_put};

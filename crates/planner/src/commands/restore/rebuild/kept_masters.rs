@@ -7,7 +7,7 @@ use etcdha_inventory::rebuilding::KeptMaster;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_model::{NodeName, Refusal, RefusalId, advice};
-use etcdha_plan::{Action, FileExpectation, Starter, Step, WaitApi, WriteFile};
+use etcdha_steps::{Action, FileExpectation, Starter, Step, WaitApi, WriteFile};
 
 use super::{RebuildRequest, facts_of};
 use crate::commands::apply::clients::api_of;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use etcdha_inventory::Inventory;
 use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, PeerUrl, Role, Topology, some_of};
-use etcdha_plan::Plan;
+use etcdha_steps::Plan;
 
 use super::{RebuildRequest, cluster_file};
 use crate::kubeadm_config::update_endpoints;

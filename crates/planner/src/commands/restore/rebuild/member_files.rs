@@ -13,7 +13,7 @@ use etcdha_manifest::member_lists::with_extra_args;
 use etcdha_manifest::{EtcdSettings, files_in_flag};
 use etcdha_model::{ClusterSpec, ExtraArg, MemberSpec, Refusal, RefusalId};
 use etcdha_pki::{key_beside, kinds_of};
-use etcdha_plan::{FileToPut, Step};
+use etcdha_steps::{FileToPut, Step};
 
 use super::facts_of;
 use crate::commands::restore::disk::{Disk, to_put};

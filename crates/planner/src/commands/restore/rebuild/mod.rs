@@ -23,7 +23,7 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::rebuilding::Rebuilding;
 use etcdha_inventory::remains::{RebuildMarker, marker_location};
 use etcdha_model::{Refusal, counted, some_of};
-use etcdha_plan::{Action, DataReplacement, InitPart, KubeadmInit, Plan, Step};
+use etcdha_steps::{Action, DataReplacement, InitPart, KubeadmInit, Plan, Step};
 pub use files::{CaPlace, place_ca};
 pub use kubeadm_config::has_replaced_members;
 pub use nodes::model_node;

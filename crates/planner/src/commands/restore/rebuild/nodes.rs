@@ -1,10 +1,10 @@
 //! Lets the first master's Node take over from those of the lost masters.
 
 use etcdha_inventory::host_files::certificates_dir;
-use etcdha_inventory::kubernetes::ListedNode;
 use etcdha_inventory::rebuilding::RestoredNodes;
 use etcdha_model::NodeName;
-use etcdha_plan::{Action, DeleteNode, ReleaseLeadership, Step, Target};
+use etcdha_model::kubernetes::ListedNode;
+use etcdha_steps::{Action, DeleteNode, ReleaseLeadership, Step, Target};
 
 use crate::commands::apply::join::allow_kubelet_access;
 use crate::commands::apply::newcomers::successor::{OldMaster, take_over};

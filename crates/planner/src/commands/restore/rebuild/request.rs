@@ -13,7 +13,7 @@ use etcdha_inventory::remains::marker_location;
 use etcdha_inventory::restoring::BackupDetails;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, Topology};
 use etcdha_pki::key_beside;
-use etcdha_plan::MARK;
+use etcdha_steps::MARK;
 
 use super::{CaPlace, ClusterFileContents, Lost, cluster_file, files, member_files};
 use crate::commands::apply::defaults::{Defaults, UNAUTHORIZED};

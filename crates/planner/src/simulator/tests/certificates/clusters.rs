@@ -13,7 +13,7 @@ use etcdha_pki::{
     CaRequest, CertificateAuthority, CertificateKind, LeafRequest, Name, PrivateKey, Subject,
     issue_ca, issue_leaf,
 };
-use etcdha_plan::{Action, Starter, Step, StoreCa, StorePart, Transient};
+use etcdha_steps::{Action, Starter, Step, StoreCa, StorePart, Transient};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::commands::cert_lifetime::rotated_ca;

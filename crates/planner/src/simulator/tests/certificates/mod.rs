@@ -11,7 +11,7 @@ use etcdha_inventory::certificate_files::{CertificateFiles, ETCD};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_plan::{Action, Plan, Step};
+use etcdha_steps::{Action, Plan, Step};
 
 use self::clusters::{Pki, prepare_rotation};
 use super::{continuing, plan, rules};

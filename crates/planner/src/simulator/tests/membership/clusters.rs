@@ -3,11 +3,12 @@
 use std::sync::LazyLock;
 
 use etcdha_examples::{POD, empty_hosts, first_member, inventory, name, spec_of, view, with_nodes};
-use etcdha_inventory::joining::{CaFileState, DataDirState, PortState};
-use etcdha_inventory::kubernetes::NodeState;
+use etcdha_inventory::joining::{CaFileState, PortState};
 use etcdha_inventory::{Fact, InstalledMember, Inventory, MemberConfig, PairState, Runs};
+use etcdha_model::host::DataDirState;
+use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{ClusterSpec, MemberId};
-use etcdha_plan::{FileExpectation, Supervisor};
+use etcdha_steps::{FileExpectation, Supervisor};
 
 use crate::member_files::etcd_manifest;
 

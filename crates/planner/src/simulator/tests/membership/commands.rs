@@ -3,7 +3,7 @@
 use etcdha_examples::name;
 use etcdha_inventory::Inventory;
 use etcdha_model::{NodeName, Refusal};
-use etcdha_plan::{Action, Plan, Step};
+use etcdha_steps::{Action, Plan, Step};
 
 use super::view;
 use crate::commands::{self, enable_tls, replace, roles, size, update};

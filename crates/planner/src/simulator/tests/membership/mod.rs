@@ -9,9 +9,9 @@ pub(super) mod commands;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::{Fact, Inventory, Trouble};
-use etcdha_plan::{Action, Plan, Step, Target};
+use etcdha_model::etcd::{ClusterView, MemberView};
+use etcdha_steps::{Action, Plan, Step, Target};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 

@@ -17,7 +17,7 @@ use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
 use etcdha_inventory::programs::{Service, ServiceRole};
 use etcdha_model::{Host, Role, file_text};
 use etcdha_pki::inspect::{self, CertificateFacts, covers, first_certificate};
-use etcdha_plan::FileExpectation;
+use etcdha_steps::FileExpectation;
 use zeroize::Zeroizing;
 
 use super::balancers::{BALANCERS, names_api};

@@ -13,10 +13,9 @@ use etcdha_inventory::programs::KUBELET;
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::flag_values;
 use etcdha_model::file_text;
-use etcdha_plan::{BootstrapKubelet, KUBELET_CONF};
+use etcdha_steps::{BootstrapKubelet, KUBELET_CONF};
 
-use super::CONTAINERD_CONFIG;
-use super::Listing;
+use super::{CONTAINERD_CONFIG, Listing};
 use crate::collect::health::contents;
 
 const KUBERNETES_CA: &str = "/etc/kubernetes/pki/ca.crt";

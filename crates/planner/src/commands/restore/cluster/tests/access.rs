@@ -1,6 +1,6 @@
 //! Members that answer with an error, and snapshots that need a user.
 
-use etcdha_inventory::etcd::Rejection;
+use etcdha_model::etcd::Rejection;
 
 use super::*;
 

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::host_files::NamedMemberFiles;
-use etcdha_inventory::joining::Account;
 use etcdha_inventory::repairing::MemberWithData;
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_model::host::Account;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, MemberId, MemberSpec, Refusal, RefusalId, file_bytes};
 use etcdha_pki::key_beside;
-use etcdha_plan::{Action, EnableUnit, PutFiles, RestartProgram, Starter, Step, WaitRestarted};
+use etcdha_steps::{Action, EnableUnit, PutFiles, RestartProgram, Starter, Step, WaitRestarted};
 
 use super::shared_files::SharedFiles;
 use crate::commands::restore::disk::{Disk, to_put, write_manifest};

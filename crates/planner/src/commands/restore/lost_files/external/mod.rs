@@ -12,7 +12,7 @@ use etcdha_inventory::host_files::NamedMemberFiles;
 use etcdha_inventory::repairing::{CaFile, MemberWithData, NoStartFiles, StartFiles};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, NodeName, Refusal, RefusalId, some_of};
-use etcdha_plan::{Action, Step};
+use etcdha_steps::{Action, Step};
 use member::{MemberRepair, Process};
 use shared_files::FileSources;
 

@@ -10,7 +10,7 @@ use etcdha_inventory::repairing::Repairing;
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_model::{NodeName, Refusal, counted};
 use etcdha_pki::key_beside;
-use etcdha_plan::{Action, CopyFromMaster, FileToPut, PutFiles};
+use etcdha_steps::{Action, CopyFromMaster, FileToPut, PutFiles};
 
 use crate::commands::restore::disk::{Disk, to_put};
 use crate::commands::restore::lost_files::not_available;

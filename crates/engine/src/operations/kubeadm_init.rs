@@ -1,0 +1,138 @@
+//! Runs the step [`KubeadmInit`].
+
+use std::path::Path;
+
+use etcdha_formats::datadir::wal::SEGMENT_NAME;
+use etcdha_host::node::Node;
+use etcdha_host::{files, stat};
+use etcdha_model::RefusalId;
+use etcdha_model::request::WorkflowRequest;
+use etcdha_steps::{FirstMember, InitFiles, InitPart, KubeadmInit, KubeadmJoin, Outcome};
+
+use super::kubeadm_reset::ETCD_MANIFEST;
+use super::static_pod::{APISERVER, explain};
+use super::tool::{self, KUBEADM_CONFIG, KUBEADM_TIMEOUT};
+use super::{Operation, kubeadm_files};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::error::StepError;
+
+/// Keeps the data of a run that was interrupted.
+fn install_first_member(first: &FirstMember, node: &Node) -> Result<(), StepError> {
+    let member = first.data_dir.join("member");
+    let Some(segment) = &first.segment else {
+        // The nodes trust this master, and would stop their pods if its etcd were empty.
+        stat::require(node.path(member.join("snap/db")))?;
+        return write(node, ETCD_MANIFEST, &first.manifest);
+    };
+    let wal = member.join("wal");
+    for directory in [&first.data_dir, &member, &wal] {
+        files::ensure_dir(node.path(directory), 0o700)?;
+    }
+    let names = files::list(node.path(&wal))?;
+    let is_segment = |name| Path::new(name).extension().is_some_and(|it| it == "wal");
+    if !names.iter().any(is_segment) {
+        files::write_new(node.path(wal.join(SEGMENT_NAME)), segment, 0o600)?;
+    }
+    write(node, ETCD_MANIFEST, &first.manifest)
+}
+
+/// Runs `kubeadm init` with these arguments, while the host has the configuration and patches.
+pub(super) fn call_kubeadm(
+    files: &InitFiles,
+    node: &Node,
+    args: &[&str],
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    let path_of = |(name, _): &(String, String)| format!("{}/{name}", KubeadmJoin::PATCHES);
+    let paths: Vec<_> = files.patches.iter().map(path_of).collect();
+    let patches = paths.iter().zip(&files.patches);
+    let patches = patches.map(|(path, (_, text))| (path.as_str(), text.as_bytes()));
+    let config = (KUBEADM_CONFIG, files.config.as_bytes());
+    let contents: Vec<_> = patches.chain([config]).collect();
+    let command = [&["kubeadm", "init"], args, &["--config", KUBEADM_CONFIG]].concat();
+    let call = || tool::run(node, &command, KUBEADM_TIMEOUT, None, progress);
+    tool::with_files(node, &contents, call)
+}
+
+impl Operation for KubeadmInit {
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        let missing = || StepError::Missing("this step has no configuration".into());
+        let input = self.files.get().ok_or_else(missing)?;
+        let ignored = self.ignored_checks.join(",");
+        let ignored = format!("--ignore-preflight-errors={ignored}");
+        let kubeadm = |args: &[&str]| {
+            let mut args = args.to_vec();
+            args.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
+            call_kubeadm(input, node, &args, progress)
+        };
+        let write_with = |args: &[&str]| {
+            kubeadm_files::repeatable(node, &self.certificates_dir, || kubeadm(args))
+        };
+        match self.part {
+            InitPart::Preflight => {
+                kubeadm(&["phase", "preflight"]).map_err(|error| refusal(on, error))?;
+            }
+            InitPart::Ca => write_with(&["phase", "certs", "ca"])?,
+            InitPart::Cluster | InitPart::Restored => {
+                write(node, Self::UNFINISHED, "")?;
+                input
+                    .etcd
+                    .iter()
+                    .try_for_each(|it| install_first_member(it, node))?;
+                let created = write_with(&["--skip-token-print", "--skip-certificate-key-print"]);
+                created.map_err(|error| explain(context, [on], APISERVER, error))?;
+                files::remove(node.path(Self::UNFINISHED))?;
+            }
+        }
+        Ok(Outcome::Plain)
+    }
+
+    async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
+        match self.part {
+            InitPart::Preflight | InitPart::Ca => Ok(()),
+            InitPart::Restored => Err(StepError::Missing(format!(
+                "the nodes may be using the control plane of {on} by now"
+            ))),
+            InitPart::Cluster => Err(StepError::Missing(format!(
+                "{on} may have a control plane by now; {} removes it",
+                WorkflowRequest::Reset
+            ))),
+        }
+    }
+}
+
+/// kubeadm reports a failed check as `[ERROR NAME]`. Any other error is not its verdict.
+fn refusal(on: &str, error: StepError) -> StepError {
+    let what = error.to_string();
+    let (id, fix) = if what.contains("[ERROR ImagePull]") {
+        let fix = format!(
+            "correct etcd.version or the image repository, let {on} reach the registry, or bring \
+             the images with --packages"
+        );
+        (RefusalId::ImageMissing, fix)
+    } else if what.contains("[ERROR ") {
+        let fix = format!("correct that on {on}, or accept it: --ignore-preflight-errors NAME");
+        (RefusalId::HostUnfit, fix)
+    } else {
+        return error;
+    };
+    StepError::Refused { id, what, fix }
+}
+
+fn write(node: &Node, path: &str, text: &str) -> Result<(), StepError> {
+    if let Some(directory) = Path::new(path).parent() {
+        files::ensure_dir(node.path(directory), 0o755)?;
+    }
+    Ok(files::write_atomic(
+        node.path(path),
+        text.as_bytes(),
+        0o600,
+    )?)
+}

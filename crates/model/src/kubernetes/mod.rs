@@ -1,0 +1,15 @@
+//! What Kubernetes has answered, as plain values. The crate `clients` makes them.
+
+mod config_map;
+mod dns;
+mod health;
+mod node;
+mod pod;
+mod process;
+
+pub use config_map::config_map_path;
+pub use dns::{ClusterDns, DEPLOYMENTS, DnsDeployment};
+pub use health::{ComponentHealth, ProbeResult, ProxySync};
+pub use node::{ListedNode, NodeRemoval, NodeState};
+pub use pod::{PODS, Pod};
+pub use process::{EtcdFlags, ProcessIdentity};

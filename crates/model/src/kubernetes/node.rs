@@ -1,0 +1,62 @@
+//! What Kubernetes says about a Node.
+
+use std::net::IpAddr;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::MemberId;
+
+/// The state of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum NodeState {
+    Ready,
+    /// Its kubelet reports a problem. Every new node does, until its network plugin runs.
+    NotReady,
+    /// Its kubelet has stopped reporting. kubectl shows that as `NotReady`, too.
+    Silent,
+    /// It is marked unschedulable, as before a reboot.
+    Cordoned,
+    /// There is no such node.
+    Missing,
+}
+
+impl NodeState {
+    /// Returns true if its etcd member must be expected to fail soon.
+    pub fn is_at_risk(self) -> bool {
+        matches!(self, Self::NotReady | Self::Silent | Self::Cordoned)
+    }
+
+    /// The name used in human-readable and JSON output.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ready => "Ready",
+            Self::NotReady | Self::Silent => "NotReady",
+            Self::Cordoned => "Cordoned",
+            Self::Missing => "Missing",
+        }
+    }
+}
+
+/// A Node in the list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ListedNode {
+    pub name: String,
+    /// Its first internal address.
+    pub address: Option<IpAddr>,
+    /// True if it is labelled as a control plane node.
+    pub is_control_plane: bool,
+    /// True if its kubelet reports it as ready.
+    pub is_ready: bool,
+}
+
+/// The latest removal of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeRemoval {
+    /// When it began, by the apiserver's clock.
+    pub at: Timestamp,
+    /// The etcd member that the node had then.
+    pub member: Option<MemberId>,
+}
