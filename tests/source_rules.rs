@@ -49,8 +49,11 @@ fn one_file_starts_processes() {
 }
 
 #[test]
-fn the_command_line_has_no_guards() {
-    let mut found = rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+fn neither_the_command_line_nor_the_collectors_of_apply_have_guards() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut found = ["src", "crates/workflow/src/apply"]
+        .map(|it| rust_files(&root.join(it)))
+        .concat();
     found.retain(|file| {
         without_comments_and_tests(&fs::read_to_string(file).unwrap()).contains("Refusal::new(")
     });

@@ -1,4 +1,6 @@
 //! `etcdha exporter`.
+//!
+//! It collects at intervals, each time with a fresh session, and a scrape gets the last result.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -28,7 +30,7 @@ const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9379
 /// Example:
 ///   $ etcdha exporter --listen 127.0.0.1:9379
 ///
-/// Exit codes: 1 it can't listen, 130 stopped by a signal
+/// Exit codes: 0 stopped by a signal, 1 it can't listen
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ExporterArgs {

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use etcdha_workflow::hosts::program::{BINARY_ON_HOST, OUTSIDE_USR, PACKAGED};
+use etcdha_inventory::node_setup::{BINARY_ON_HOST, OUTSIDE_USR, PACKAGED};
 
 /// Returns the default path of the program on a host.
 pub(super) fn default_program_path() -> &'static str {

@@ -120,7 +120,7 @@ fn page(path: &[String], command: Command, shared: &[&Flag]) -> Page {
 
 fn shared_page(shared: &[&Flag]) -> Page {
     let mut text =
-        "# Shared flags\n\nThe page of each command lists which of these it takes. An environment variable can set\neach of them: `--dry-run` is `ETCDHA_DRY_RUN`. `ETCDHA_LOG` filters the logs.\n".to_owned();
+        "# Shared flags\n\nThe page of each command lists which of these it takes. An environment variable can set\neach of them: `--dry-run` is `ETCDHA_DRY_RUN`. The variable of `--at` is `ETCDHA_AT_MOMENT`.\n`ETCDHA_LOG` filters the logs.\n".to_owned();
     for group in shared.chunk_by(|a, b| a.heading == b.heading) {
         text += &format!(
             "\n## {}\n\n| Flag | Meaning |\n|---|---|\n",

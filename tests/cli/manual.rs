@@ -36,6 +36,7 @@ pub(crate) fn manual() -> Vec<PathBuf> {
         "CHANGELOG",
         "CONTRIBUTING",
         "SECURITY",
+        "tests/README",
     ];
     let mut pages = Vec::from(top.map(|name| root().join(format!("{name}.md"))));
     for directory in ["docs", "benches", "pki-templates"] {

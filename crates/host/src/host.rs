@@ -1,4 +1,6 @@
 //! A machine that etcdha works on.
+//!
+//! The links in a `HostPath` are resolved from that host's root directory.
 
 use std::fmt;
 use std::path::{Component, Path, PathBuf};

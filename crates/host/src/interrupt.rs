@@ -2,6 +2,8 @@
 //!
 //! A signal is meant for the whole process, so this is one flag. Once it is set, no program and no
 //! request to an agent is started, and those under way are cancelled.
+//!
+//! The engine then records nothing more, because a cancelled call is not a failed step.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -8,6 +8,18 @@
 //! (`PR_SET_PDEATHSIG` of prctl(2)). So etcdha starts a copy of itself, in which
 //! [`exec_supervised`] sets the flag and executes the program. The kernel watches the parent
 //! *thread*, so call [`SupervisedChild::start`] only from threads that outlive the program.
+//!
+//! Few programs are needed:
+//!
+//! - `ssh`, and `sudo` on its hosts;
+//! - etcd, for `snapshot drill` and `recover`, and for a unit's `--version`;
+//! - `systemctl` and `journalctl`;
+//! - `kubeadm`, `kubelet --version`, and `kubectl` for drains and add-ons;
+//! - `crictl`, `ctr` and `containerd`, for images and the cgroup driver;
+//! - `groupadd`, `useradd` and `getent`;
+//! - `modprobe`, `rmmod`, `swapon` and `swapoff`, for `node prepare`;
+//! - `apt-get` or `dnf` for the proxies, and the `--version` of what packages have installed;
+//! - etcdha itself, for `frontend` commands on other hosts.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};

@@ -32,6 +32,11 @@ pub struct UnitState {
 }
 
 impl UnitState {
+    /// True in the states for which `systemctl is-active` succeeds.
+    pub fn is_active(&self) -> bool {
+        matches!(self.active.as_str(), "active" | "reloading" | "refreshing")
+    }
+
     /// True if the unit neither runs nor is about to.
     pub fn is_idle(&self) -> bool {
         !self.has_job && (self.active == "inactive" || self.has_failed())

@@ -1,4 +1,9 @@
 //! Corrects the member list with what the members' own data says.
+//!
+//! The id in a member's log says which of two entries it is, and `confState` in its database says who
+//! votes. `etcdutl snapshot restore` leaves an outdated `confState`, so that counts only if it has
+//! every member that answers, and no unlisted one. An entry without a process belongs to no node, so
+//! removing it touches no host.
 
 use std::collections::BTreeSet;
 

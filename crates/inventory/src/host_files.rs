@@ -1,4 +1,8 @@
 //! Which files a host has, and which ones its programs need.
+//!
+//! A planner names the files that it needs to know about. The collector records whether each is
+//! there, and its digest, before every phase of a rebuild or of a repair of files. A question about
+//! any other path is refused, so a file that nobody has looked for never counts as missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -20,6 +20,8 @@ use crate::joining::Joining;
 use crate::lost_address::LostAddress;
 use crate::matching::node_of_member;
 use crate::moving::Moving;
+use crate::node_setup::NodeSetup;
+use crate::nodes::NewCluster;
 use crate::nodes::{BareHosts, ClusterNodes, NodeChecks};
 use crate::programs::LintViolation;
 use crate::rebuilding::Rebuilding;
@@ -97,6 +99,10 @@ pub struct Inventory {
     pub node_checks: Fact<NodeChecks>,
     #[serde(skip)]
     pub bare_hosts: Fact<BareHosts>,
+    #[serde(skip)]
+    pub new_cluster: Fact<NewCluster>,
+    #[serde(skip)]
+    pub node_setup: NodeSetup,
     /// The snapshot of a restore, and what it would replace.
     #[serde(skip)]
     pub restoring: Fact<Restoring>,

@@ -4,6 +4,12 @@
 //! are functions of the result, so all commands judge the same facts in the same way.
 //!
 //! Invariant: a saved inventory holds no secret. The texts that planners edit are never saved.
+//!
+//! Some facts depend on the request, such as the hosts that are to join, the keys that sign, the
+//! nodes of `apply` and the snapshot of a restore. The command adds them, and they are never saved.
+//! The values of flags that may be secret are withheld from a saved inventory. The rules of `certs
+//! check` and `node check` read keys and whole files, so the collector applies them and records their
+//! results.
 
 mod apiserver;
 pub mod apiserver_manifest;
@@ -28,6 +34,7 @@ pub mod matching;
 mod member_config;
 pub mod moving;
 pub mod needed_files;
+pub mod node_setup;
 pub mod nodes;
 mod part;
 pub mod pods;

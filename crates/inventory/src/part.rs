@@ -1,4 +1,7 @@
 //! The parts of the inventory that a command can ask for.
+//!
+//! Each part costs requests. The tests of a planner remove all parts that it has not asked for, so
+//! they fail if it reads another one.
 
 /// A group of facts that are collected together. Each costs requests, so a command names those that
 /// it needs.

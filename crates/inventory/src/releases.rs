@@ -1,4 +1,7 @@
 //! The three releases of a member, which a package or an edit by hand can make differ.
+//!
+//! They are the installed one, the running one, and the oldest that its data accepts. The number in
+//! the cluster file only selects flags and images.
 
 use etcdha_model::{EtcdVersion, NodeName};
 

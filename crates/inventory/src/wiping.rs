@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use etcdha_steps::Action;
+use etcdha_steps::KeepDirectory;
 
 use crate::InstalledMember;
 
@@ -14,6 +15,8 @@ pub struct HostToWipe {
     pub member: Option<MemberToWipe>,
     /// It is `None` for a host of etcd alone.
     pub node: Option<NodeToWipe>,
+    /// The steps that copy the directories with keys which no host that stays has.
+    pub last_copies: Vec<KeepDirectory>,
 }
 
 #[derive(Clone, Debug)]

@@ -7,6 +7,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::Frontend;
+
 const API_VERSION: &str = "etcdha.dev/v1alpha1";
 const KIND: &str = "FrontendDrains";
 
@@ -105,6 +107,22 @@ impl Drains {
             .map(|(address, since)| (*address, elapsed(*since).unwrap_or_default()))
             .collect()
     }
+}
+
+/// Sets the weight of drained servers to 0, except in services where all servers are drained.
+pub fn without_drained(mut frontend: Frontend, drains: &Drains) -> Frontend {
+    for service in frontend.services.values_mut() {
+        let is_drained = |address: &SocketAddr| drains.contains(*address);
+        if service.servers.keys().all(is_drained) {
+            continue;
+        }
+        for (address, server) in &mut service.servers {
+            if is_drained(address) {
+                server.weight = 0;
+            }
+        }
+    }
+    frontend
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ pub use cadence::{Cadence, CadenceError};
 pub use command_names::{current_name, stored_name};
 pub use compression::{Compression, CompressionError};
 pub use counted::{counted, some_of};
-pub use drains::{Drains, DrainsError};
+pub use drains::{Drains, DrainsError, without_drained};
 pub use duration::{DurationError, minutes_meant_as_months, parse_duration};
 pub use endpoint::{Endpoint, EndpointError};
 pub use etcd_faults::{

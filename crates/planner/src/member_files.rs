@@ -210,3 +210,7 @@ pub fn chown_to_service(
         entered,
     }))
 }
+
+/// The client pair, then the server pair as a last resort: it is also a client certificate.
+pub const CLIENT_KINDS: [CertificateKind; 2] =
+    [CertificateKind::HealthcheckClient, CertificateKind::Server];

@@ -6,8 +6,8 @@ use clap::Args;
 use etcdha_formats::snapshot::packing::{PackOptions, Recipient};
 use etcdha_model::NodeName;
 use etcdha_model::request::SetupRequest;
+use etcdha_planner::commands::frontend::files::FrontendKind;
 use etcdha_workflow::bundle::{CreateRequest, FrontendOptions, file_name, make, store};
-use etcdha_workflow::frontend::files::FrontendKind;
 use serde::Serialize;
 
 use super::inspect::describe;

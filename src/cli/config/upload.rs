@@ -2,8 +2,9 @@
 
 use clap::Args;
 use etcdha_engine::Context;
+use etcdha_planner::kubeadm_config::update::plan;
 use etcdha_workflow::hosts::files::operator_node;
-use etcdha_workflow::kubeadm::update::{observe, plan};
+use etcdha_workflow::kubeadm::update::observe;
 
 use crate::cli::args::{ChangeArgs, KubeconfigArgs, TimeoutArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};

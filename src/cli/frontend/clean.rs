@@ -2,9 +2,9 @@
 
 use clap::Args;
 use etcdha_engine::Context;
+use etcdha_planner::commands::frontend::install::{clean, with_own_file};
 use etcdha_workflow::frontend::install::{
-    clean, drains_elsewhere, ensure_no_controller, observe_here, observe_kernel_for_removal,
-    with_own_file,
+    drains_elsewhere, ensure_no_controller, observe_here, observe_kernel_for_removal,
 };
 use etcdha_workflow::frontend::local::{controller_installed, drains_file};
 use etcdha_workflow::hosts::files::operator_node;

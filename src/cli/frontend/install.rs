@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_engine::Context;
-use etcdha_host::Host;
+use etcdha_inventory::node_setup::FrontEndHost;
 use etcdha_model::request::FrontEndRequest;
-use etcdha_workflow::frontend::files::FrontendKind;
-use etcdha_workflow::frontend::install::{
-    InstallRequest, ObservedNode, observe, observe_kernel, observe_kernel_for_removal, plan,
-    plan_removal, with_own_file,
+use etcdha_planner::commands::frontend::files::FrontendKind;
+use etcdha_planner::commands::frontend::install::{
+    InstallRequest, plan, plan_removal, with_own_file,
 };
+use etcdha_workflow::frontend::install::{observe, observe_kernel, observe_kernel_for_removal};
 use etcdha_workflow::frontend::local::{drains_file, load_drains};
 use etcdha_workflow::hosts::identity;
 
@@ -111,15 +111,14 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let request = InstallRequest {
         nodes: names.clone(),
         kind: args.by,
-        default_kind: None,
         image: args.image.clone(),
         binary: args.binary.clone(),
-        spec,
+        ..InstallRequest::new(&spec)
     };
     let named = |name| names.is_empty() || names.contains(name);
-    let selected = request.spec.members.iter().filter(|it| named(&it.name));
-    identity::ensure(&request.spec, selected)?;
-    let mut nodes = observe(&request).map_err(CliError::from)?;
+    let selected = spec.members.iter().filter(|it| named(&it.name));
+    identity::ensure(&spec, selected)?;
+    let mut nodes = observe(&spec, &request).map_err(CliError::from)?;
     observe_local_kernel(args, &request, &mut nodes)?;
     let plan = if args.remove {
         plan_removal(&request, &nodes)
@@ -131,13 +130,13 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
         plan,
         args: args.change,
         run: &session.run,
-        scope: Scope::cluster(&request.spec).and("frontend"),
+        scope: Scope::cluster(&spec).and("frontend"),
     };
-    let members = request.spec.members.iter();
+    let members = spec.members.iter();
     let members = members.filter(|it| named(&it.name) || !it.is_worker());
     let context = Context {
-        nodes: request.spec.nodes(members),
-        hosts: request.spec.hosts.clone(),
+        nodes: spec.nodes(members),
+        hosts: spec.hosts.clone(),
         ..Context::default()
     };
     let next = if args.remove {
@@ -160,14 +159,14 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
 fn observe_local_kernel(
     args: &InstallArgs,
     request: &InstallRequest,
-    nodes: &mut [ObservedNode],
+    nodes: &mut [FrontEndHost],
 ) -> Result<(), CliError> {
     let is_selected =
-        |node: &ObservedNode| request.nodes.is_empty() || request.nodes.contains(&node.name);
+        |node: &FrontEndHost| request.nodes.is_empty() || request.nodes.contains(&node.name);
     let frontend = request.spec.node_frontend();
     let here = nodes
         .iter_mut()
-        .filter(|node| is_selected(node) && node.host == Some(Host::Local));
+        .filter(|node| is_selected(node) && node.root.as_deref() == Some(Path::new("/")));
     for node in here {
         node.kernel = Some(if args.remove {
             let frontend = with_own_file(&frontend, node);

@@ -3,8 +3,9 @@
 use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_model::request::Query;
+use etcdha_planner::commands::node_prepare::{self, plan};
 use etcdha_workflow::hosts::identity;
-use etcdha_workflow::node::prepare::{observe, plan};
+use etcdha_workflow::node::prepare::observe;
 use etcdha_workflow::packages;
 
 use crate::cli::args::ChangeArgs;
@@ -67,7 +68,8 @@ pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Out
     let mut plan = plan(&spec, &hosts).map_err(CliError::refusal)?;
     if let Some(source) = &source {
         let hosts = packages::observe(source, &spec, selected)?;
-        let install = packages::plan(source, &hosts).map_err(CliError::refusal)?;
+        let install =
+            node_prepare::packages::plan(source.index(), &hosts).map_err(CliError::refusal)?;
         plan.steps.extend(install.steps);
         plan.checked.extend(install.checked);
         plan.notes.extend(install.notes);

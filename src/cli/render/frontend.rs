@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use etcdha_engine::Context;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
-use etcdha_workflow::frontend::files::{FrontendKind, ProxyKind};
+use etcdha_planner::commands::frontend::files::{FrontendKind, ProxyKind};
 use etcdha_workflow::frontend::write::{
     WriteError, WriteKind, WriteRequest, obstacle, plan, rendered,
 };

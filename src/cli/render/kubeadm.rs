@@ -6,10 +6,10 @@ use clap::{Args, ValueEnum};
 use etcdha_manifest::kubeadm::{KubeadmApi, objects};
 use etcdha_model::request::{SetupRequest, WorkflowRequest};
 use etcdha_model::{NodeName, without_secret};
-use etcdha_workflow::kubeadm::config::{
-    KubeadmConfigError, KubeadmKind, KubeadmRequest, RenderedKubeadm, render_with_user_config,
-    store_kubeadm_config,
+use etcdha_planner::kubeadm_config::render::{
+    KubeadmConfigError, KubeadmKind, KubeadmRequest, RenderedKubeadm,
 };
+use etcdha_workflow::kubeadm::config::{render_with_user_config, store_kubeadm_config};
 use serde::Serialize;
 
 use crate::cli::args::is_stdout;

@@ -35,7 +35,8 @@ use crate::cli::session::Session;
 
 /// Save a snapshot of the cluster and verify it against the members
 ///
-/// Asks a healthy follower first, then the other members. Compares the digest of the snapshot with
+/// Asks a healthy member that is not the leader first, then the others.
+/// Compares the digest of the snapshot with
 /// the server's, reads it back, and compares its HashKV with that of every member. Only then does
 /// the file get its name, mode 0600, because it contains every Secret of the cluster. The record
 /// beside it (FILE.json) describes it. With compression or encryption, the plain data never has a
@@ -68,7 +69,7 @@ pub(super) struct SaveArgs {
     #[command(flatten)]
     pack: PackArgs,
 
-    /// Ask only this member [default: a healthy follower, then the others]
+    /// Ask only this member [default: a healthy member that is not the leader, then the others]
     #[arg(long, value_name = "URL", help_heading = "Behaviour")]
     endpoint: Option<ClientUrl>,
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use etcdha_inventory::node_setup::{BINARY_ON_HOST, HostProgram, JobHost, Services};
 use etcdha_inventory::{
     Access, ApiserverPod, ApiserverRow, ClusterFile, DataDirectory, EtcdProcess, EtcdSetup, Fact,
     HostFacts, Inventory, KubernetesView, MANIFEST_DIR, StartFile,
@@ -181,4 +182,22 @@ pub fn add_apiservers(inventory: &mut Inventory, count: u64) {
     );
     worker.drains = Fact::Known(Vec::new());
     inventory.hosts.push(worker);
+}
+
+/// Returns a host with systemd and etcdha that has no backup job.
+pub fn job_host(name: &NodeName) -> JobHost {
+    JobHost {
+        name: name.clone(),
+        root: format!("{name}:/").into(),
+        shows_processes: true,
+        is_controllable: true,
+        usual_program: BINARY_ON_HOST.into(),
+        services: Services {
+            program: Some((BINARY_ON_HOST.into(), HostProgram::Present)),
+            ..Services::default()
+        },
+        existing: [].into(),
+        apiserver_tls: None,
+        listeners: Vec::new(),
+    }
 }

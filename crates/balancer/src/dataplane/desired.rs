@@ -2,21 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use etcdha_model::host::{IPVS_CONNTRACK, front_end_sysctls};
 use etcdha_model::{Forward, Frontend, PlaneChoice, RealServer, ServiceKey, VirtualService};
 
 use super::nft;
 use super::plan::DesiredState;
 use super::source_routes::SourceRoutes;
 use super::state::KernelState;
-
-/// Resets connections to a server that was deleted, at their next packet.
-const EXPIRE_NODEST_CONN: &str = "net.ipv4.vs.expire_nodest_conn";
-/// Lets persistent clients of a server with weight 0 move to another one.
-const EXPIRE_QUIESCENT_TEMPLATE: &str = "net.ipv4.vs.expire_quiescent_template";
-/// Shows IPVS's connections to connection tracking, which masquerading needs.
-const IPVS_CONNTRACK: &str = "net.ipv4.vs.conntrack";
-const FORWARD4: &str = "net.ipv4.ip_forward";
-const FORWARD6: &str = "net.ipv6.conf.all.forwarding";
 
 /// The desired state of a data plane, given the source routes to the servers.
 pub fn desired_state(
@@ -35,32 +27,9 @@ pub fn desired_state(
             .collect(),
         ..DesiredState::default()
     };
-    let mut set = |name: &str| {
-        desired_state
-            .sysctls
-            .insert(name.to_owned(), "1".to_owned())
-    };
-    if plane == PlaneChoice::Ipvs {
-        set(EXPIRE_NODEST_CONN);
-        if !desired_state.masqueraded.is_empty() {
-            set(IPVS_CONNTRACK);
-        }
-        if frontend
-            .services
-            .values()
-            .any(|it| it.settings.persistence.is_some())
-        {
-            set(EXPIRE_QUIESCENT_TEMPLATE);
-        }
-    }
+    desired_state.sysctls =
+        front_end_sysctls(frontend, plane, !desired_state.masqueraded.is_empty());
     if frontend.serve_remote {
-        if plane == PlaneChoice::Ipvs {
-            set(IPVS_CONNTRACK);
-        }
-        let families = frontend.services.keys().map(|key| key.vip.is_ipv4());
-        for is_ipv4 in families {
-            set(if is_ipv4 { FORWARD4 } else { FORWARD6 });
-        }
         desired_state.remote = frontend.services.keys().copied().collect();
     }
     desired_state

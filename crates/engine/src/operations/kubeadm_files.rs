@@ -5,6 +5,9 @@
 //!
 //! Invariants: a file is touched only if it did not exist before a call that has not succeeded. Only
 //! empty files are deleted; half of a pair is renamed.
+//!
+//! A CA or the service account key is left alone once a manifest exists, because the cluster may
+//! trust it by then.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -4,6 +4,10 @@
 //! is encrypted on its own host, so whoever assembles the archive can't read it.
 //!
 //! Invariant: the index holds nothing secret, and nothing from which a secret could be guessed.
+//!
+//! It has the files of one master, of one host of an external etcd, and of the operator's machine.
+//! The snapshot's record lists what is missing, and identifies the signing keys and revocation lists,
+//! so a backup can be judged without its key.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,12 @@
 //! Hosts that are reached by ssh. Each operation on such a host is a request to etcdha there, the
 //! agent, which calls the same function of this crate.
+//!
+//! So observing and steps need no remote variant, and `tests.rs` shows that they can't tell the
+//! difference. The price is one round trip for each call, which is why hosts are observed in
+//! parallel.
+//!
+//! The agent holds the cluster's lock, and exits when its connection closes or is idle. Its timeout
+//! is shorter than the client's, so a host that was frozen executes no outdated request.
 
 mod agent;
 mod failure;

@@ -1,10 +1,13 @@
 //! What `apply` and `reset` look at once, before their first change.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use etcdha_manifest::kubeadm::InitConfig;
 use etcdha_model::host::{Account, Finding};
 use etcdha_model::{Endpoint, KubernetesVersion, MemberSpec, NodeName};
+use etcdha_steps::FirstMember;
 
 use super::Resolved;
 use crate::Fact;
@@ -33,6 +36,8 @@ pub struct NodeChecks {
     /// What connections through the operator's load balancer have reached. They are only made if a
     /// master leaves.
     pub balancers: Vec<Balancer>,
+    /// A node from which something answers at the address of the proxies, before any is installed.
+    pub sees_proxy_address: Option<NodeName>,
     /// The settings of DaemonSets that name a master which leaves, each with its advice.
     pub pinned_daemons: Vec<String>,
     /// Why no new pod of kube-proxy can be created. That is only tried if its pods are to restart.
@@ -81,4 +86,26 @@ pub struct BareHosts {
     pub with_data: Vec<NodeName>,
     /// The absent nodes that are still part of a cluster.
     pub still_joined: Vec<NodeName>,
+    /// True if `pki.ca` names the place that `apply` chooses, on the first member's host.
+    pub has_default_ca: bool,
+    /// How many keys an external etcd has below the apiservers' prefix. It is absent if no member has
+    /// data.
+    pub keys_in_etcd: Fact<u64>,
+}
+
+/// What the first master of a new cluster is created with.
+#[derive(Clone)]
+pub struct NewCluster {
+    pub config: InitConfig,
+    /// Only a stacked etcd has one.
+    pub first_member: Option<FirstMember>,
+    /// True if an earlier `kubeadm init` has not ended.
+    pub is_resumed: bool,
+}
+
+/// The configuration may hold a token.
+impl fmt::Debug for NewCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NewCluster").finish_non_exhaustive()
+    }
 }

@@ -18,9 +18,9 @@ use serde_json::Value;
 use crate::CaCopy;
 use crate::control_plane::ConfigMap;
 
-pub use checks::{Balancer, BareHosts, EtcdHost, NodeChecks};
+pub use checks::{Balancer, BareHosts, EtcdHost, NewCluster, NodeChecks};
 pub use kubelet::KubeletFacts;
-pub use newcomers::{Missing, Model, NewHost, Newcomer, Newcomers, SharedFiles};
+pub use newcomers::{Missing, Model, NewHost, Newcomer, Newcomers, Obstacle, SharedFiles};
 pub use resolved::{NameUse, Resolved};
 
 /// Where a kubelet has the cluster's CA, whatever `certificatesDir` says.

@@ -112,7 +112,8 @@ pub struct NewHost<'a> {
     pub lacking_paths: BTreeSet<String>,
     /// For a new master, the pods that kubeadm would write, in the order of `Component::ALL`.
     pub rendered: Option<Vec<ComponentPod>>,
-    pub missing: Missing,
+    /// What it lacks of the shared files, or why it can't be given them.
+    pub missing: Result<Missing, Obstacle>,
     /// True if the model's directory for FlexVolume drivers can't be created here.
     pub moves_flex_volumes: bool,
 }
@@ -129,6 +130,8 @@ pub struct SharedFiles {
     /// The files by path. One with a digest must be the same on all masters; the others are only in
     /// the same volume, and are copied if they are missing.
     pub files: BTreeMap<PathBuf, Option<String>>,
+    /// The keys that the master should have, and has not.
+    pub lost_keys: Vec<PathBuf>,
     /// The volumes of the pods, other than kubeadm's own.
     pub volumes: Vec<HostVolume>,
     /// The sockets in those volumes at which another program on the host serves, as a KMS plugin.
@@ -142,4 +145,17 @@ pub struct Missing {
     pub from: Option<NodeName>,
     pub files: Vec<PathBuf>,
     pub directories: Vec<PathBuf>,
+}
+
+/// What keeps a new master from getting the shared files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// It has a file with other contents at this path.
+    OtherFile(PathBuf),
+    /// It lacks a socket at which another program serves.
+    NoSocket(PathBuf),
+    /// It lacks a file that the control plane writes to.
+    NoWrittenFile(PathBuf),
+    /// This path would be on a read-only file system.
+    ReadOnly(PathBuf),
 }

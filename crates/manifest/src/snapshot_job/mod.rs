@@ -24,7 +24,8 @@ const DECLARED: &str =
     "# It follows backup: in the cluster file, and is removed with that section.\n";
 
 /// Where jobs record their last runs.
-const STATUS_DIR: &str = "/var/lib/etcdha/schedule/";
+/// The directory in which the jobs record their runs.
+pub const STATUS_DIR: &str = "/var/lib/etcdha/schedule/";
 
 /// Number of hex digits in the name of a status file.
 const STATUS_DIGITS: usize = 16;

@@ -2,6 +2,10 @@
 //!
 //! Up to 3.5 a member builds its list from raft's log. From 3.6 on it reads the list from its
 //! database, where earlier releases have left removed members and forgotten promotions.
+//!
+//! Every member is asked for its own list, and has to answer with its own id. The view gets the most
+//! credible list, and each member's `Evidence` records how its own differs. A list from before 3.6 is
+//! preferred.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -45,13 +45,9 @@ pub struct ExistingMembers {
     pub replaced: Option<NodeName>,
 }
 
-/// What `apply` knows about the restart beyond what can be facts.
+/// What `apply` knows about the restart beyond the facts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestartInApply {
-    /// True if the earlier phases have not run yet, so that the new masters are still missing.
-    pub is_prediction: bool,
-    /// The nodes that will have a front end by then.
-    pub front_ends: Vec<NodeName>,
     /// The masters whose apiservers keep running while their members restart.
     pub kubelet_redirects: Vec<KubeletRedirect>,
 }

@@ -102,7 +102,7 @@ impl Default for ServiceSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExtraArg {
-    /// The flag without its dashes, such as `auto-compaction-retention`.
+    /// The flag's name, without its dashes.
     #[schemars(regex(pattern = r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?$"))]
     pub name: String,
     /// Its value.

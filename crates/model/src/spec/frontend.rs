@@ -53,7 +53,7 @@ pub struct FrontendSpec {
     /// Whether to refuse connections while no apiserver is ready, rather than try all of them.
     /// haproxy and keepalived always refuse.
     pub fail_closed: bool,
-    /// Balancing with haproxy, keepalived or nginx instead of the kernel.
+    /// Settings for haproxy, keepalived or nginx, such as an address for clients outside the cluster.
     pub proxy: ProxySpec,
 }
 

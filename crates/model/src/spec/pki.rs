@@ -18,7 +18,7 @@ pub struct PkiSpec {
     pub host_dir: PathBuf,
     /// File names.
     pub layout: PkiLayout,
-    /// Files whose names differ from the layout's.
+    /// Files whose names differ from the layout's. In a pair, `{node}` stands for the node's name.
     #[serde(skip_serializing_if = "PkiFiles::is_empty")]
     pub files: PkiFiles,
     /// An existing CA elsewhere, to adopt.

@@ -9,7 +9,9 @@ mod certificates;
 mod compact;
 mod defrag;
 pub mod enable_tls;
+pub mod frontend;
 pub mod issue;
+pub mod node_prepare;
 pub mod recover;
 #[cfg(test)]
 mod refusal_tests;
@@ -23,6 +25,7 @@ pub mod restart;
 mod restart_guard_tests;
 pub mod restore;
 pub mod roles;
+pub mod schedule;
 pub mod size;
 #[cfg(test)]
 pub(crate) mod tests;

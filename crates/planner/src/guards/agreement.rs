@@ -1,4 +1,8 @@
 //! Refuses changes that would rely on a member list which is disputed, or proven wrong.
+//!
+//! The fault tolerance is that of the least favourable list. A member's own list is disregarded only
+//! for its own restart or removal, which is how a disagreement ends. etcd 3.6 crashes on the removal
+//! of an entry that raft lacks, so that is refused.
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::matching::node_of_member;

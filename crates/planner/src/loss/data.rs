@@ -1,4 +1,9 @@
 //! Checks the data that members are going to start on.
+//!
+//! The lost files were the only record of where a member's data is, and the cluster file may be
+//! outdated. So the host's disks are searched for data that the member may have used later. Neither
+//! times nor raft indexes prove which is current, so the operator chooses. The most advanced database
+//! says who votes and who was removed.
 
 use crate::request::Query;
 use std::path::Path;

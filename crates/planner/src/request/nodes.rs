@@ -2,13 +2,21 @@
 
 use std::path::PathBuf;
 
+use etcdha_formats::packages::Index;
 use etcdha_manifest::kubeadm::UserConfig;
+use etcdha_steps::WriteFile;
 
 #[derive(Clone, Debug, Default)]
 pub struct NodesRequest {
     pub inputs: Inputs,
     /// The preflight checks of kubeadm whose errors are only warnings.
     pub ignored_checks: Vec<String>,
+    /// The edit that puts defaults into the cluster file.
+    pub declaration: Option<WriteFile>,
+    /// The programs and images that the operator has brought.
+    pub packages: Option<Index>,
+    /// True at the end of a rebuild by `restore`.
+    pub is_restoring: bool,
 }
 
 /// The files `kubeadm.config` and `addons`.

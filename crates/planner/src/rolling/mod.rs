@@ -4,6 +4,20 @@
 //! same guards and the same order of steps. `cluster.rs` and `surroundings.rs` take the facts from
 //! the inventory, `guards.rs` decides whether a member may have its turn, `turns.rs` orders the steps
 //! of a turn, and `restart.rs` adds those of a restart.
+//!
+//! A turn drains the apiserver that depends on the member, moves leadership away, does the work,
+//! waits, compares HashKV and undrains. A command supplies only the new files and the proof that they
+//! took effect. The intended differences between commands are the fields of `Policy`, and
+//! `commands/restart_guard_tests.rs` tries each command against each guard.
+//!
+//! - A rollback covers one turn. `WaitRestarted` can't be undone, because a later failure is no
+//!   reason to restart a member that works.
+//! - A restart is proven by a new process. The plan records the old one's ID and start time, from
+//!   which a repeated run also knows who is left.
+//! - No member restarts with `--force-new-cluster`, unless the operator accepts that with
+//!   `--ignore-lint`. Three repairs start members that are down, and so take no turns: the renewal of
+//!   expired certificates, the move from an address that is gone, and the return to a release that
+//!   the data accepts. They call that guard themselves.
 
 mod cluster;
 mod edit;

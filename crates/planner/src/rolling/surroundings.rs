@@ -17,8 +17,6 @@ pub struct Surroundings {
     /// The releases on each member's host, which decide whether it comes back.
     pub(super) releases: BTreeMap<NodeName, Releases>,
     pub(super) apiservers: Vec<Apiserver>,
-    /// The masters whose apiservers an earlier phase of the same run is going to start.
-    pub(super) expected_apiservers: Vec<NodeName>,
     pub(super) front_ends: Vec<FrontEnd>,
     /// The nodes whose front ends, if they have any, can't be told to drain.
     pub(super) unreachable: Vec<NodeName>,
@@ -100,29 +98,6 @@ impl Surroundings {
         }
     }
 
-    /// Changes the facts to those after `apply` has started an apiserver on every master, and has
-    /// installed the front end on the given nodes.
-    pub fn expect_all_masters(&mut self, spec: &ClusterSpec, front_ends: &[NodeName]) {
-        let mut all_servers = BTreeSet::new();
-        for master in spec.control_planes() {
-            all_servers.insert(SocketAddr::new(master.address, spec.apiserver.port));
-            if self.apiserver(&master.name).is_none() {
-                self.expected_apiservers.push(master.name.clone());
-            }
-        }
-        for node in front_ends {
-            let known = self.front_ends.iter_mut().find(|known| known.node == *node);
-            match known {
-                Some(known) => known.servers.extend(&all_servers),
-                None => self.front_ends.push(FrontEnd {
-                    node: node.clone(),
-                    servers: all_servers.clone(),
-                    drained: Vec::new(),
-                }),
-            }
-        }
-    }
-
     pub fn apiserver(&self, node: &NodeName) -> Option<&Apiserver> {
         let mut apiservers = self.apiservers.iter();
         apiservers.find(|apiserver| apiserver.wait.target.name == *node)
@@ -135,14 +110,8 @@ impl Surroundings {
     }
 
     pub(super) fn has_apiserver_besides(&self, node: &NodeName) -> bool {
-        let ready = self
-            .apiservers
-            .iter()
-            .filter(|apiserver| apiserver.is_ready);
-        let ready = ready.map(|apiserver| &apiserver.wait.target.name);
-        ready
-            .chain(&self.expected_apiservers)
-            .any(|other| other != node)
+        let mut apiservers = self.apiservers.iter();
+        apiservers.any(|apiserver| apiserver.is_ready && apiserver.wait.target.name != *node)
     }
 
     /// Returns the steps that put back every apiserver which a killed run has left drained.

@@ -1,10 +1,14 @@
 //! The effect of steps on certificates, and on the programs that read them.
 
+use std::net::IpAddr;
+
 use etcdha_inventory::issuance::CaState;
 use etcdha_inventory::{Fact, Inventory, PairState};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_steps::{InstallCa, MakeLeaves, ReplaceCertificates, StoreCa, StorePart};
+use etcdha_steps::{InstallCa, LeafIssue, MakeLeaves, ReplaceCertificates, StoreCa, StorePart};
+
+use super::services::add_file;
 
 pub(super) fn make_ca(inventory: &mut Inventory) {
     if let Some(issuance) = inventory.issuance.known_mut() {
@@ -14,6 +18,11 @@ pub(super) fn make_ca(inventory: &mut Inventory) {
 }
 
 pub(super) fn make_leaves(inventory: &mut Inventory, make: &MakeLeaves) {
+    for leaf in &make.leaves {
+        add_file(&mut inventory.node_setup, &leaf.on, &leaf.cert_path);
+        add_file(&mut inventory.node_setup, &leaf.on, &leaf.key_path);
+        set_names(inventory, leaf);
+    }
     for node in inventory
         .issuance
         .known_mut()
@@ -30,6 +39,9 @@ pub(super) fn make_leaves(inventory: &mut Inventory, make: &MakeLeaves) {
 }
 
 pub(super) fn install_ca(inventory: &mut Inventory, install: &InstallCa) {
+    for target in &install.targets {
+        add_file(&mut inventory.node_setup, &target.on, &target.path);
+    }
     for node in inventory
         .issuance
         .known_mut()
@@ -103,5 +115,31 @@ pub(super) fn restart_program(inventory: &mut Inventory, node: Option<&NodeName>
             program.has_outdated_ca = false;
             program.has_outdated_leaf = false;
         }
+    }
+}
+
+/// Gives a server's certificate the names of its successor.
+fn set_names(inventory: &mut Inventory, leaf: &LeafIssue) {
+    let all = inventory
+        .node_setup
+        .certificates
+        .known_mut()
+        .into_iter()
+        .flatten();
+    let replaced =
+        all.filter(|found| found.node.as_str() == leaf.on && found.cert_path == leaf.cert_path);
+    for (certificate, _) in replaced.flat_map(|found| &mut found.found) {
+        let names = &mut certificate.extensions.names;
+        names.ip = leaf
+            .names
+            .iter()
+            .filter_map(|name| name.parse().ok())
+            .collect();
+        names.dns = leaf
+            .names
+            .iter()
+            .filter(|name| name.parse::<IpAddr>().is_err())
+            .cloned()
+            .collect();
     }
 }

@@ -5,11 +5,13 @@ use std::path::Path;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::joining::{CaFileState, Joining, JoiningHost, PortState};
 use etcdha_inventory::{Fact, InstalledMember, Inventory, PairState};
-use etcdha_model::NodeName;
 use etcdha_model::host::DataDirState;
-use etcdha_steps::{FileExpectation, JoinTarget, Repoint, RetireMember, Supervisor, WriteFile};
+use etcdha_model::{ApiserverUrl, Host, NodeName, Topology};
+use etcdha_steps::{
+    CopyFromMaster, FileExpectation, JoinTarget, Repoint, RetireMember, Supervisor, WriteFile,
+};
 
-use crate::member_files::{etcd_manifest, supervisor_file};
+use crate::member_files::{ca_in, etcd_manifest, supervisor_file};
 
 fn new_host<'a>(
     joining: &'a mut Fact<Joining>,
@@ -177,4 +179,53 @@ pub(super) fn repoint(inventory: &mut Inventory, node: Option<&NodeName>, repoin
         }
         repointed.running = Some(repoint.etcd.flags.clone());
     }
+}
+
+/// Gives a new master etcd's CA, if that is among the files that all masters share.
+pub(super) fn copy_ca(inventory: &mut Inventory, node: Option<&NodeName>, copy: &CopyFromMaster) {
+    let has_ca = inventory
+        .declared
+        .as_ref()
+        .is_some_and(|spec| copy.paths.contains(&ca_in(&spec.pki.host_dir, spec)));
+    if has_ca
+        && let Some(host) = new_host(&mut inventory.joining, node)
+        && host.ca_file == CaFileState::Missing
+    {
+        host.ca_file = CaFileState::Trusted;
+    }
+}
+
+pub(super) fn start_kubelet(inventory: &mut Inventory, node: Option<&NodeName>) {
+    if let Some(host) = new_host(&mut inventory.joining, node) {
+        host.is_kubelet_down = false;
+    }
+}
+
+/// Gives a new master an apiserver that is ready, and is otherwise like that of a running one.
+pub(super) fn start_apiserver(inventory: &mut Inventory, node: Option<&NodeName>) {
+    let (Some(spec), Some(rows)) = (&inventory.declared, inventory.apiservers.known_mut()) else {
+        return;
+    };
+    let Some(master) = node.and_then(|name| spec.member(name)) else {
+        return;
+    };
+    let Some(mut row) = rows.iter().find(|row| row.pod.known().is_some()).cloned() else {
+        return;
+    };
+    let url = ApiserverUrl::https(Host::Ip(master.address), spec.apiserver.port);
+    row.node = master.name.to_string();
+    row.url = url.to_string();
+    row.ready = Ok(());
+    if let Some(pod) = row.pod.known_mut() {
+        pod.is_in_effect = true;
+        if spec.topology == Topology::Stacked {
+            pod.etcd.dial = vec![spec.client_url(master)];
+        }
+        if let Some(target) = &mut pod.target {
+            target.name = master.name.clone();
+            target.url = url;
+        }
+    }
+    rows.retain(|other| other.node != row.node);
+    rows.push(row);
 }

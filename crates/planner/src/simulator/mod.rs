@@ -5,14 +5,19 @@
 //! does not compile until somebody has decided what it changes.
 
 mod certificates;
+mod creation;
 mod disks;
+mod earlier;
 mod files;
 mod health;
 mod joining;
+mod kubernetes;
 mod members;
 mod nodes;
+mod preparation;
 mod rebuilding;
 mod restoring;
+mod services;
 #[cfg(test)]
 pub(crate) mod tests;
 mod wiping;
@@ -23,6 +28,8 @@ use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, EtcdVersion, NodeName};
 use etcdha_steps::{Action, JoinPart, RestartMember, SetDrained, Step, Target};
 use jiff::Timestamp;
+
+pub use earlier::{changes_members, promoted, retired, serving_endpoints};
 
 /// What a member or an apiserver answers between the start of its process and the end of its wait.
 const STARTING: &str = "it is starting";
@@ -66,12 +73,17 @@ impl Simulator {
         }
         if let Some(name) = on {
             health::apply(inventory, name, &step.action);
+            preparation::apply(&mut inventory.node_setup, name, &step.action);
+            services::apply(inventory, name, &step.action);
+            creation::apply(inventory, name, &step.action);
         }
         match &step.action {
             Action::MakeCa(_) => certificates::make_ca(inventory),
             Action::MakeLeaves(make) => {
                 certificates::make_leaves(inventory, make);
-                joining::give_leaves(inventory, on);
+                if make.leaves.iter().any(|leaf| leaf.kind != "apiserver") {
+                    joining::give_leaves(inventory, on);
+                }
             }
             Action::InstallCa(install) => {
                 certificates::install_ca(inventory, install);
@@ -96,6 +108,7 @@ impl Simulator {
                 joining::write(inventory, on, file);
                 disks::write(inventory, &step.on, &file.path, file.contents.as_bytes());
                 rebuilding::write(inventory, on, file);
+                nodes::finish_election(inventory, step);
             }
             Action::PutFiles(put) => disks::put(inventory, &step.on, put),
             Action::RemoveFile(file) => disks::remove(inventory, &step.on, &file.path),
@@ -153,12 +166,12 @@ impl Simulator {
                 self.set_drained(on, drain);
             }
             Action::UpdateKubeadmConfig(update) => {
-                let view = inventory.kubernetes.known_mut();
-                if let Some(config_map) = view.and_then(|view| view.kubeadm.as_mut()) {
-                    config_map.before.clone_from(&update.after);
-                    config_map.after.clone_from(&update.after);
-                }
+                kubernetes::update_kubeadm_config(inventory, update)
             }
+            Action::EditKubeProxy(edit) => kubernetes::edit_kube_proxy(inventory, &edit.edit),
+            Action::ApplyAddon(addon) => kubernetes::apply_addon(inventory, addon),
+            Action::RecordRemoval(record) => kubernetes::record_removal(inventory, record),
+            Action::SpreadDns(_) => kubernetes::spread_dns(inventory),
             Action::SetKubeadmState(_) => {
                 if let Some(view) = inventory.kubernetes.known_mut() {
                     view.kubeadm_state = None;
@@ -170,8 +183,17 @@ impl Simulator {
             Action::CopyFromMaster(copy) => {
                 nodes::copy_shared_files(inventory, on);
                 disks::copy(inventory, &step.on, copy);
+                joining::copy_ca(inventory, on, copy);
             }
-            Action::KubeadmJoin(join) => nodes::join(inventory, on, join.part == JoinPart::Node),
+            Action::KubeadmJoin(join) if join.part == JoinPart::Node => {
+                nodes::join(inventory, on, true);
+                joining::start_kubelet(inventory, on);
+                kubernetes::add_node(inventory, &join.node);
+            }
+            Action::KubeadmJoin(_) => {
+                nodes::join(inventory, on, false);
+                joining::start_apiserver(inventory, on);
+            }
             Action::MarkMaster(mark) => {
                 nodes::mark_master(inventory, on);
                 rebuilding::mark_master(inventory, &mark.node);
@@ -194,7 +216,18 @@ impl Simulator {
             Action::SwapData(swap) => restoring::swap(inventory, on, swap),
             Action::ProveRestored(verify) => restoring::mark(inventory, &verify.cluster),
             // These matter only on a host that is being reset.
-            Action::RemoveDir(_) | Action::CleanFrontend(_) => {}
+            Action::RemoveDir(_) | Action::CleanFrontend(_) | Action::KeepDirectory(_) => {}
+            // These change only what `preparation` and `services` have applied above.
+            Action::CopySecret(_)
+            | Action::InstallProgram(_)
+            | Action::InstallFiles(_)
+            | Action::EnableUnit(_)
+            | Action::ImportImages(_)
+            | Action::FirstSnapshot(_)
+            | Action::FirstSegment(_)
+            | Action::ChangeKernel(_)
+            | Action::InstallService(_)
+            | Action::ReloadService(_) => {}
             // These change only what `health` has applied above.
             Action::ResumeProgram(_) | Action::ReviveService(_) | Action::GiveFiles(_) => {}
             // These only wait or check.
@@ -211,21 +244,13 @@ impl Simulator {
             | Action::WaitLease(_)
             | Action::VerifyServed(_)
             | Action::VerifyTrust(_) => {}
-            // What these change is not simulated, so a phase that depends on it has to read the hosts.
+            // No later phase is planned from what these change.
             Action::PlaceCertificates(_)
             | Action::MakeRequests(_)
             | Action::SignRequest(_)
             | Action::WriteCrl(_)
             | Action::CopyCrl(_)
-            | Action::CopySecret(_)
-            | Action::InstallProgram(_)
-            | Action::InstallFiles(_)
-            | Action::EnableUnit(_)
-            | Action::ImportImages(_)
-            | Action::FirstSnapshot(_)
-            | Action::FirstSegment(_)
             | Action::SetKernel(_)
-            | Action::ChangeKernel(_)
             | Action::PrepareDataDir(_)
             | Action::AddUser(_)
             | Action::UpdateMember(_)
@@ -233,19 +258,12 @@ impl Simulator {
             | Action::RemoveSegments(_)
             | Action::RemoveUpload(_)
             | Action::ReplaceAddress(_)
-            | Action::ApplyAddon(_)
-            | Action::SpreadDns(_)
-            | Action::InstallService(_)
-            | Action::ReloadService(_)
             | Action::AllowKubeletAccess(_)
-            | Action::EditKubeProxy(_)
             | Action::DrainNode(_)
             | Action::ReleaseLeadership(_)
-            | Action::RecordRemoval(_)
             | Action::PullImage(_)
             | Action::ForceRaftSnapshot(_)
-            | Action::SetClusterInfoCa(_)
-            | Action::KeepDirectory(_) => {}
+            | Action::SetClusterInfoCa(_) => {}
         }
     }
 

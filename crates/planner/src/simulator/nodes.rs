@@ -4,7 +4,9 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, Missing, NodeFacts};
 use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ClusterSpec, NodeName};
-use etcdha_steps::{BootstrapKubelet, KUBELET_CONF, SetConfigMapServer, SetDrained, SetServer};
+use etcdha_steps::{
+    BootstrapKubelet, KUBELET_CONF, SetConfigMapServer, SetDrained, SetServer, Step,
+};
 
 fn present<'a>(inventory: &'a mut Inventory, on: Option<&NodeName>) -> Option<&'a mut NodeFacts> {
     let mut nodes = inventory.nodes.known_mut()?.nodes.iter_mut();
@@ -134,5 +136,15 @@ pub(super) fn join(inventory: &mut Inventory, on: Option<&NodeName>, as_node: bo
 pub(super) fn mark_master(inventory: &mut Inventory, on: Option<&NodeName>) {
     if let Some(listed) = present(inventory, on).and_then(|node| node.listed.as_mut()) {
         listed.is_control_plane = true;
+    }
+}
+
+/// Forgets the steps that switch leader election on for a component, once its manifest is written.
+pub(super) fn finish_election(inventory: &mut Inventory, write: &Step) {
+    if let Some(facts) = inventory.nodes.known_mut() {
+        let elections = &mut facts.newcomers.elections;
+        if let Some(position) = elections.iter().position(|step| step == write) {
+            elections.drain(position..elections.len().min(position + 2));
+        }
     }
 }

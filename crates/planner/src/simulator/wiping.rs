@@ -5,6 +5,9 @@ use etcdha_steps::{Action, Supervisor};
 
 pub(super) fn apply(host: &mut HostToWipe, action: &Action) {
     host.job_removals.retain(|removal| removal != action);
+    if let Action::KeepDirectory(kept) = action {
+        host.last_copies.retain(|copy| copy != kept);
+    }
     if let Some(member) = &mut host.member {
         let is_last_service_file = member.service_removals == [action.clone()];
         member.service_removals.retain(|removal| removal != action);

@@ -6,7 +6,6 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use base64::Engine as _;
 use etcdha_model::ApiserverUrl;
 use serde::{Deserialize, Serialize};
 

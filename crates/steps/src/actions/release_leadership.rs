@@ -1,6 +1,8 @@
 //! Ends the Leases by which the controller manager and the scheduler of a lost master lead.
 //!
 //! Their successors would otherwise wait 15 s for those Leases to end.
+//!
+//! A Lease with a new revision belongs to a successor already, and stays.
 
 use std::fmt;
 

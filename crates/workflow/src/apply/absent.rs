@@ -1,4 +1,4 @@
-//! Removes the nodes that the cluster file declares as absent.
+//! Observes the nodes that the cluster file declares as absent.
 //!
 //! Invariant: a host is reset only if it is seen to be that node of this cluster. An entry may stay
 //! in the file for years, while its address goes to another machine.
@@ -7,18 +7,14 @@ use etcdha_clients::apiserver::{ApiAccess, ApiError, read_removals};
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_inventory::matching::is_node_of;
-use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
-use etcdha_inventory::wiping::HostToWipe;
+use etcdha_inventory::nodes::{AbsentFacts, AbsentHost};
 use etcdha_model::kubernetes::ListedNode;
-use etcdha_model::{MemberSpec, NodeName, Role, file_text};
-use etcdha_planner::commands::apply::absent::{delete_node, joined};
-use etcdha_planner::commands::apply::wipe::plan as plan_wipe;
+use etcdha_model::{MemberSpec, Role, file_text};
 use etcdha_planner::member_files::etcd_manifest;
-use etcdha_steps::{KUBELET_CONF, Step};
+use etcdha_steps::KUBELET_CONF;
 
+use super::ApplyRequest;
 use super::observe::has_other_ca;
-use super::{ApplyRequest, wipe};
-use crate::certs::last_copies::keeping_last_copies;
 use crate::hosts::{identity, kubelet};
 use crate::{Cluster, ObserveError};
 
@@ -123,27 +119,12 @@ pub(super) fn with_member(spec: &Cluster, member: &MemberSpec) -> Cluster {
     spec
 }
 
-pub(super) fn reset(
-    spec: &Cluster,
-    facts: &ClusterNodes,
-    name: &NodeName,
-) -> Result<Vec<Step>, ObserveError> {
-    let Some(absent) = joined(facts, name) else {
-        return Ok(Vec::new());
-    };
-    let host = HostToWipe {
-        job_removals: wipe::schedule(spec, &absent.member)?,
-        member: None,
-        node: Some(wipe::node(
-            spec,
-            &absent.member,
-            facts.kubeadm.config.certificates_dir(),
-        )?),
-    };
-    let mut actions = plan_wipe(spec, &absent.member, &host, 0);
-    actions.extend(delete_node(facts, absent));
-    let actions = keeping_last_copies(spec, &absent.member, &[], actions)?;
-    Ok(Vec::from_iter(
-        actions.into_iter().map(|it| Step::new(name, it)),
-    ))
+/// Observes the absent nodes where there is no Kubernetes to ask about them.
+pub(super) fn without_kubernetes(request: &ApplyRequest) -> Result<Vec<AbsentFacts>, ObserveError> {
+    request
+        .spec
+        .absent
+        .iter()
+        .map(|member| observe(request, member, &[], None))
+        .collect()
 }

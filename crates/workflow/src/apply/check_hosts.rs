@@ -7,17 +7,22 @@ use etcdha_clients::apiserver::{KubeProxy, some_nodes_that_take};
 use etcdha_host::node::check::evaluate;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{kubeadm, parallel_map, tcp};
+use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::{ClusterNodes, NodeChecks, NodeFacts};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{KubernetesVersion, NodeName};
+use etcdha_planner::commands::apply::facts::no_apiserver;
 use etcdha_planner::commands::apply::kube_proxy::is_restart_planned;
+use etcdha_planner::commands::apply::masters::ensure_has_keys;
 use etcdha_planner::commands::apply::still_used::Servers;
+use etcdha_planner::commands::frontend::proxy::is_installed;
 use serde_json::Value;
 
-use super::{ApplyRequest, balancers, observe, shared_files, still_used};
+use super::{ApplyRequest, balancers, observe, setup, shared_files, still_used};
 use crate::collect::control_plane::daemons_pinned_to;
 use crate::collect::schedules::has_schedule;
+use crate::frontend::proxy;
 use crate::hosts::identity;
 use crate::node::check::{KUBELET_PORT, SlowProbes, observe_hosts};
 use crate::{Cluster, ObserveError};
@@ -122,7 +127,8 @@ async fn observe_leaving(
         }
         // The reset must not delete the last copy of a CA's key.
         if let Some(source) = spec.member(&facts.source).filter(|_| !member.is_worker()) {
-            shared_files::list(spec, &spec.node(source), &facts.kubeadm.config, &[])?;
+            let keys = shared_files::list(spec, &spec.node(source), &facts.kubeadm.config, &[])?;
+            ensure_has_keys(&source.name, &keys)?;
         }
     }
     if !checks.with_schedule.is_empty() {
@@ -139,11 +145,11 @@ async fn observe_leaving(
     if count > 0 {
         let access = observe::access(request, facts)?;
         let open = some_nodes_that_take(&access, &Value::Null, count + 1).await;
-        checks.open_nodes = open.map_err(|error| observe::no_apiserver(&[error.to_string()]))?;
+        checks.open_nodes = open.map_err(|error| no_apiserver(&[error.to_string()]))?;
         let leaving = facts.leaving().map(|absent| &absent.member);
         for master in leaving.filter(|member| !member.is_worker()) {
             let pinned = Box::pin(daemons_pinned_to(spec, &access, &master.name)).await;
-            let pinned = pinned.map_err(|error| observe::no_apiserver(&[error.to_string()]))?;
+            let pinned = pinned.map_err(|error| no_apiserver(&[error.to_string()]))?;
             checks.pinned_daemons.extend(pinned);
         }
     }
@@ -196,4 +202,28 @@ fn taken_address(
     let mut results = request.servers.iter().zip(results);
     let open = results.find(|(_, result)| *result == ConnectResult::Open);
     Ok(open.map(|(address, _)| (*address, first.member.name.clone())))
+}
+
+/// Adds the proxies to an inventory from [`survey`], and tries their address if none is installed.
+pub(super) fn add_proxies(
+    request: &ApplyRequest,
+    inventory: &mut Inventory,
+) -> Result<(), ObserveError> {
+    let spec = &request.spec;
+    setup::add(request, &[SetupPart::Proxies], inventory)?;
+    let hosts = inventory
+        .node_setup
+        .proxies
+        .known()
+        .map_or(&[][..], Vec::as_slice);
+    let is_new = spec.frontend.proxy.program.is_some() && !hosts.iter().any(is_installed);
+    let first = hosts.first().and_then(|host| spec.member(&host.name));
+    if is_new
+        && let (Some(first), Some(outside)) = (first, spec.frontend.proxy.outside())
+        && proxy::is_address_taken(&spec.node(first), outside)?
+        && let Some(checks) = inventory.node_checks.known_mut()
+    {
+        checks.sees_proxy_address = Some(first.name.clone());
+    }
+    Ok(())
 }

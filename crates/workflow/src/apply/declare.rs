@@ -5,19 +5,20 @@ use std::path::{Path, PathBuf};
 
 use etcdha_clients::apiserver::accepts_credentials;
 use etcdha_host::{files, stat};
-use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, RefusalId};
+use etcdha_inventory::node_setup::FoundFile;
+use etcdha_model::{CaFiles, ClusterSpec, MemberSpec};
 use etcdha_pki::ca_paths_of;
 use etcdha_planner::commands::apply::defaults::{Defaults, UNAUTHORIZED};
 use etcdha_planner::commands::apply::endpoint::default_endpoint;
-use etcdha_steps::{FileExpectation, WriteFile};
+use etcdha_planner::commands::frontend::files::CONFIG_DIR;
+use etcdha_steps::WriteFile;
 
 use super::endpoint::observe_name;
 use super::observe::find_source;
 use super::{ApplyRequest, preflight};
 use crate::config::writable::ensure_writable;
-use crate::frontend::files::CONFIG_DIR;
 use crate::hosts::ca_location::ca_files;
-use crate::{Cluster, ObserveError, Refusal};
+use crate::{Cluster, ObserveError};
 
 /// Returns true if the front ends' checks would be refused. They are anonymous, unless the operator
 /// has given the nodes a client certificate for them.
@@ -69,55 +70,20 @@ pub(super) fn declare(
             format!("{}:{}", holder.name, file.display()).into()
         })
     });
-    let (mut names, mut fixes) = (Vec::new(), Vec::new());
-    if let Some((endpoint, vip)) = &defaults.endpoint {
-        names.push(format!("the endpoint {endpoint}"));
-        fixes.push(format!(
-            "apiserver.controlPlaneEndpoint: {endpoint}, frontend.vip: {vip}"
-        ));
-    }
-    if let Some(CaFiles { cert, key }) = &defaults.ca {
-        names.push("pki.ca".to_owned());
-        fixes.push(format!(
-            "pki.ca: {{cert: {}, key: {}}}",
-            cert.display(),
-            key.display()
-        ));
-    }
-    if let Some(codes) = &defaults.accept {
-        names.push("frontend.accept".to_owned());
-        fixes.push(format!("frontend.accept: {codes:?}"));
-    }
-    if let Some(release) = &defaults.release {
-        names.push(format!("etcd.version {release}"));
-        fixes.push(format!("etcd.version: {release}"));
-    }
-    if names.is_empty() {
+    if defaults.is_empty() {
         return Ok(None);
     }
-    let (bytes, names) = (files::read(path)?, names.join(" and "));
-    let text = std::str::from_utf8(&bytes).ok();
-    let contents = text.and_then(|text| defaults.edited(text)).ok_or_else(|| {
-        let what = format!("{names} can't be added to {}", path.display());
-        Refusal::new(
-            RefusalId::EndpointByHand,
-            what,
-            format!("set {}", fixes.join(", ")),
-        )
-    })?;
+    let file = FoundFile {
+        bytes: files::read(path)?,
+        mode: stat::require(path)?.mode,
+    };
+    let edit = defaults.edit_of(path, &file)?;
     ensure_writable(path)?;
     defaults.set(spec);
     if let Some(holder) = holder {
         spec.pki.ca = Some(ca_of(spec, &holder));
     }
-    Ok(Some(WriteFile {
-        what: format!("{names} to the cluster file"),
-        path: path.to_owned(),
-        mode: stat::require(path)?.mode,
-        contents,
-        expect: FileExpectation::of(&bytes),
-        starts: None,
-    }))
+    Ok(Some(edit))
 }
 
 /// The files of etcd's CA among a member's certificates, as a connected cluster names them.

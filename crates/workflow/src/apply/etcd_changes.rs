@@ -1,30 +1,19 @@
 //! Collects the facts for the last phases of `apply`, in which members restart in turn.
 
-use std::time::Duration;
-
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Part;
-use etcdha_model::request::ReleaseRequest;
-use etcdha_model::{Refusal, RefusalId, advice};
 use etcdha_planner::commands::apply::etcd_changes::{
-    EtcdChange, SETTINGS_TITLE, announcement, differing, settings_difference, upgrade_announcement,
-    upgrade_to,
+    EtcdChange, SETTINGS_TITLE, announcement, differing, ensure_no_repair, settings_difference,
+    upgrade_announcement, upgrade_to,
 };
-use etcdha_planner::commands::release::is_repair;
+use etcdha_planner::simulator::changes_members;
 use etcdha_planner::{Request, commands};
-use etcdha_steps::Plan;
-use tokio::time::{Instant, sleep};
+use etcdha_steps::{Plan, Step};
 
 use super::ApplyRequest;
 use crate::ObserveError;
 use crate::collect::{Purpose, Sources, collect};
 use crate::maintenance::{self, RollingRequest};
-use crate::member::expected::Expected;
-
-/// How long the Nodes that have just joined get to become ready.
-const NODES_READY: Duration = Duration::from_secs(120);
-
-const INTERVAL: Duration = Duration::from_secs(1);
 
 impl ApplyRequest {
     pub(super) fn rolling(&self) -> RollingRequest {
@@ -45,54 +34,34 @@ pub(super) async fn plan(
     change: EtcdChange,
     request: &ApplyRequest,
     access: &ClusterAccess,
-    expected: &mut Expected,
+    earlier: &[Step],
 ) -> Result<Plan, ObserveError> {
-    let is_prediction = expected.nodes_to_join.is_some();
-    let begin = Instant::now();
-    loop {
-        let planned = match change {
-            EtcdChange::Release => Box::pin(upgrade(request, access, expected)).await,
-            EtcdChange::Settings => Box::pin(settings(request, access, expected)).await,
-        };
-        // A new master is NotReady until the network plugin has started there.
-        let may_pass = matches!(&planned, Err(ObserveError::Refused(refusal))
-            if refusal.id == RefusalId::NodeAboutToFail);
-        if is_prediction || !may_pass || begin.elapsed() > NODES_READY {
-            return planned;
-        }
-        sleep(INTERVAL).await;
+    match change {
+        EtcdChange::Release => Box::pin(upgrade(request, access, earlier)).await,
+        EtcdChange::Settings => Box::pin(settings(request, access, earlier)).await,
     }
 }
 
 async fn upgrade(
     request: &ApplyRequest,
     access: &ClusterAccess,
-    expected: &mut Expected,
+    earlier: &[Step],
 ) -> Result<Plan, ObserveError> {
     let (rolling, etcd) = (request.rolling(), &request.spec.etcd);
     let target = upgrade_to(etcd);
     let upgrade = Request::ChangeRelease(target.clone());
-    let mut plan = if expected.changes_members() {
+    let mut plan = if changes_members(earlier) {
         let sources = Sources {
             cluster_file: Some(&request.file),
             program: target.binary.as_deref(),
-            ..Sources::new(expected.purpose(), Some(&request.spec), access)
+            ..Sources::new(Purpose::after(earlier), Some(&request.spec), access)
         };
         let inventory = collect(sources, &commands::needs(&upgrade)).with_etcd()?;
-        upgrade_announcement(&inventory, &target, &rolling.options(), &expected.steps)?
+        upgrade_announcement(&inventory, &target, &rolling.options(), earlier)?
     } else {
         maintenance::plan(&upgrade, &rolling, Some(&request.file), access).await?
     };
-    if is_repair(&plan) {
-        // The turns of the other members could only be planned after this phase.
-        let what = "members are down because of their etcd release";
-        let fix = advice!(
-            "first bring them back: {}",
-            ReleaseRequest::upgrade(&etcd.version)
-        );
-        return Err(Refusal::new(RefusalId::VersionMismatch, what, fix).into());
-    }
-    expected.is_upgraded = !plan.is_empty();
+    ensure_no_repair(&plan, etcd)?;
     plan.differences
         .push(format!("etcd runs release {}.", etcd.version));
     Ok(plan)
@@ -101,16 +70,13 @@ async fn upgrade(
 async fn settings(
     request: &ApplyRequest,
     access: &ClusterAccess,
-    expected: &Expected,
+    earlier: &[Step],
 ) -> Result<Plan, ObserveError> {
     let rolling = request.rolling();
     let sources = Sources::new(Purpose::Change, Some(&request.spec), access);
     let inventory = collect(sources, &[Part::Etcd, Part::Setups, Part::StartFiles]).with_etcd()?;
     let members = differing(&inventory)?;
-    if expected.changes_members()
-        || expected.is_upgraded
-        || (members.is_empty() && rolling.interrupted.is_none())
-    {
+    if changes_members(earlier) || (members.is_empty() && rolling.interrupted.is_none()) {
         return Ok(announcement(&members));
     }
     let settings = Request::ApplySettings { names: Vec::new() };

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use etcdha_engine::{Context, Events};
 use etcdha_host::node::check::evaluate;
 use etcdha_host::stat;
 use etcdha_inventory::nodes::EtcdHost;
@@ -13,16 +12,13 @@ use etcdha_model::{MemberSpec, NodeName, counted};
 use etcdha_planner::commands::apply::defaults::Defaults;
 use etcdha_planner::commands::apply::etcd_changes::postponed;
 use etcdha_planner::commands::apply::{create, etcd_only, order};
-use etcdha_steps::Plan;
 
-use super::create::etcd::{self, EtcdPhase};
-use super::{ApplyRequest, Course, Planned, absent, declare, observe, phase, preflight, schedule};
+use super::create::{Creation, etcd};
+use super::{ApplyRequest, Course, Planned, absent, declare, observe, phase, preflight};
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::member::phases::MemberChange;
 use crate::node::check::{SlowProbes, observe_hosts};
 use crate::receipts::APPLY;
-use crate::run::phases::{self, Phases, PlannedPhase};
-use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
 
 /// Without TLS, or with a CA on the operator's machine, nothing shows that the hosts were reinstalled.
@@ -35,25 +31,27 @@ fn starts_empty_note() -> String {
 
 /// Plans the creation of the cluster, or else its changes.
 pub(super) async fn plan(
-    request: ApplyRequest,
+    mut request: ApplyRequest,
     unreachable: &[MemberSpec],
 ) -> Result<Planned, ObserveError> {
     let spec = request.spec.clone();
     let reachable = spec.etcd_members().filter(|it| !unreachable.contains(it));
-    let hosts = etcd::observe_some(&spec, reachable)?;
+    let mut hosts = etcd::observe_some(&spec, reachable)?;
     let size = counted(spec.etcd_members().count(), "member");
     if etcd_only::is_creation_due(&spec, &hosts, unreachable)? {
         let holder = holder_of_missing_ca(&spec)?;
         etcd_only::ensure_first_use(holder.as_ref(), request.is_ca_pending)?;
-        let creation = Creation::observe(request, hosts)?;
-        let spec = creation.request.spec.clone();
-        let (mut plan, phases) = creation.predict()?;
+        check_bare_hosts(&mut request, &mut hosts)?;
+        let spec = request.spec.clone();
+        let inventory = etcd::inventory(&request, &hosts);
+        let (creation, _) = Box::pin(Creation::plan(request, inventory)).await?;
+        let mut plan = creation.plan.clone();
         plan.headline = format!(
             "create cluster {} ({size}, etcd {})",
             spec.name, spec.etcd.version
         );
         plan.differences.push(starts_empty_note());
-        let course = Course::CreateEtcd(Box::new(PlannedCreation { creation, phases }));
+        let course = Course::Create(Box::new(creation));
         return Ok(Planned { plan, spec, course });
     }
     let change = Box::pin(plan_change(request, false)).await?;
@@ -85,9 +83,7 @@ pub(super) async fn plan_change(
         maintenance::observe(&request.rolling(), &access).await?;
     }
     let hosts = observe::etcd_hosts(spec, &preflight::reachable(spec))?;
-    let absent = spec.absent.iter();
-    let absent = absent.map(|member| absent::observe(&request, member, &[], None));
-    let absent = absent.collect::<Result<Vec<_>, _>>()?;
+    let absent = absent::without_kubernetes(&request)?;
     let inventory = request.with_members(request.empty_inventory(), &order::NEEDS, &access)?;
     let ordering = request.ordering(is_new);
     let options = request.rolling().options();
@@ -101,94 +97,30 @@ pub(super) async fn plan_change(
     Ok(change)
 }
 
-type PredictedPhases = Vec<(EtcdPhase, PlannedPhase<()>)>;
-
-/// The hosts of a new cluster, which have passed all checks.
-pub(super) struct Creation {
-    request: ApplyRequest,
-    hosts: Vec<EtcdHost>,
-}
-
-impl Creation {
-    fn observe(mut request: ApplyRequest, hosts: Vec<EtcdHost>) -> Result<Self, ObserveError> {
-        let releases = etcd::add_preparations(&request, &mut hosts.clone())?;
-        let release = etcd_only::common_release(&releases)?;
-        let mut spec = request.spec.clone();
-        let defaults = Defaults {
-            release: release.filter(|release| *release != spec.etcd.version),
-            ..Defaults::default()
-        };
-        let needs_ca = spec.etcd.has_tls();
-        request.declaration = declare::declare(&mut spec, &request.file, needs_ca, defaults)?;
-        request.set_spec(spec);
-        // Only now is it known which host is going to have the CA's key.
-        let mut hosts = hosts;
-        etcd::add_preparations(&request, &mut hosts)?;
-        let spec = &request.spec;
-        create::check_etcd(spec, &hosts, request.add.allow_two)?;
-        // The members of an interrupted run have taken their ports already.
-        if hosts.iter().all(|host| host.environment.is_none()) {
-            let names = Vec::from_iter(hosts.iter().map(|host| host.member.name.clone()));
-            let observed = observe_hosts(spec, &names, SlowProbes::None)?;
-            etcd_only::ensure_fit(&evaluate(&observed.checked))?;
-        }
-        schedule::check_bare_hosts(&request)?;
-        Ok(Self { request, hosts })
+/// Checks the hosts of a new cluster, and completes the request with what they show.
+fn check_bare_hosts(
+    request: &mut ApplyRequest,
+    hosts: &mut [EtcdHost],
+) -> Result<(), ObserveError> {
+    let releases = etcd::add_preparations(request, &mut hosts.to_vec())?;
+    let release = etcd_only::common_release(&releases)?;
+    let mut spec = request.spec.clone();
+    let defaults = Defaults {
+        release: release.filter(|release| *release != spec.etcd.version),
+        ..Defaults::default()
+    };
+    let needs_ca = spec.etcd.has_tls();
+    request.declaration = declare::declare(&mut spec, &request.file, needs_ca, defaults)?;
+    request.set_spec(spec);
+    // Only now is it known which host is going to have the CA's key.
+    etcd::add_preparations(request, hosts)?;
+    let spec = &request.spec;
+    create::check_etcd(spec, hosts, request.add.allow_two)?;
+    // The members of an interrupted run have taken their ports already.
+    if hosts.iter().all(|host| host.environment.is_none()) {
+        let names = Vec::from_iter(hosts.iter().map(|host| host.member.name.clone()));
+        let observed = observe_hosts(spec, &names, SlowProbes::None)?;
+        etcd_only::ensure_fit(&evaluate(&observed.checked))?;
     }
-
-    /// Returns the plan that is shown, and its phases.
-    fn predict(&self) -> Result<(Plan, PredictedPhases), ObserveError> {
-        let mut whole = Plan {
-            command: APPLY.to_owned(),
-            ..Plan::default()
-        };
-        let mut phases = Vec::new();
-        for phase in EtcdPhase::ALL {
-            if phase == EtcdPhase::Certificates && !self.request.spec.etcd.has_tls() {
-                continue;
-            }
-            let (plan, _) = phase.plan(&self.request, None, &self.hosts, true)?;
-            whole.append_phase(plan.clone());
-            phases.push((phase, PlannedPhase::new(plan, Context::default())));
-        }
-        Ok((whole, phases))
-    }
-}
-
-/// A creation with its predicted phases.
-pub(super) struct PlannedCreation {
-    creation: Creation,
-    phases: PredictedPhases,
-}
-
-impl PlannedCreation {
-    /// Applies the phases, and returns the request for the rest of the run.
-    pub(super) async fn apply<'r>(
-        self,
-        run: ActiveRun<'r>,
-        events: &dyn Events,
-    ) -> Result<(ActiveRun<'r>, ApplyRequest), RunError> {
-        let phases = Phases {
-            planned: self.phases,
-            are_predictions: true,
-        };
-        let (run, _) = phases.apply(&self.creation, run, &[], events).await?;
-        let mut request = self.creation.request;
-        request.declaration = None;
-        Ok((run, request))
-    }
-}
-
-impl phases::Phase for EtcdPhase {
-    type Shared = Creation;
-    type Summary = ();
-
-    async fn plan_now(&self, creation: &Creation) -> Result<PlannedPhase<()>, ObserveError> {
-        let (plan, context) = self.plan(&creation.request, None, &creation.hosts, false)?;
-        Ok(PlannedPhase::new(plan, context))
-    }
-
-    fn may_gain_work(&self) -> bool {
-        false
-    }
+    request.check_backup_hosts()
 }

@@ -1,8 +1,8 @@
 //! `apply`: makes the hosts agree with the cluster file. It creates the cluster if there is none,
 //! gives it an endpoint, joins the masters and workers that are missing, and removes the absent ones.
 //!
-//! `observe.rs` and `check_hosts.rs` collect the facts, from which the crate `planner` refuses or lists
-//! the phases. `phase.rs` plans each when its turn comes. `create/` comes before all that.
+//! `observe.rs`, `check_hosts.rs` and `setup.rs` collect the facts, from which the crate `planner` refuses
+//! or plans the phases. `phase.rs` has each planned again when its turn comes. `create/` comes before all that.
 //! `etcd_only.rs` takes the place of both for a cluster file without masters.
 //!
 //! Invariant: nothing that is only missing from the file is removed, except the schedule of `backup:`.
@@ -12,13 +12,10 @@ mod balancers;
 mod check_hosts;
 mod create;
 mod declare;
-mod dns;
 mod endpoint;
 mod etcd_changes;
 mod etcd_only;
 mod first_request;
-mod http_proxy;
-mod inputs;
 pub mod named_files;
 mod newcomers;
 mod observe;
@@ -27,9 +24,8 @@ mod preflight;
 pub mod rebuild;
 pub mod reset;
 mod resolve;
-mod schedule;
+mod setup;
 mod shared_files;
-mod stage;
 mod still_used;
 mod verify;
 mod wipe;
@@ -52,7 +48,6 @@ use etcdha_steps::{Plan, Receipt, WriteFile};
 use jiff::Timestamp;
 
 use crate::collect::{Purpose, Sources, collect};
-use crate::frontend::proxy;
 use crate::hosts::etcd_access::{AccessRequest, cluster_access};
 use crate::member::add::was_restarting;
 use crate::member::phases::MemberChange;
@@ -64,7 +59,7 @@ use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
 
 pub use first_request::first_request;
-pub use inputs::read_inputs;
+pub use named_files::read_inputs;
 pub use verify::{Verdict, dependents, verify};
 
 /// The parameters of `apply`.
@@ -125,6 +120,12 @@ impl ApplyRequest {
         let request = NodesRequest {
             inputs: self.inputs.clone(),
             ignored_checks: self.ignored_checks.clone(),
+            declaration: self.declaration.clone(),
+            packages: self
+                .packages
+                .as_ref()
+                .map(|packages| packages.index().clone()),
+            is_restoring: self.is_restoring,
         };
         Planning::new(&self.spec, &self.add.options(), request)
     }
@@ -157,8 +158,20 @@ impl ApplyRequest {
         Ok(Inventory {
             nodes: of_nodes.nodes,
             node_checks: of_nodes.node_checks,
+            node_setup: of_nodes.node_setup,
             ..collect(sources, parts).with_etcd()?
         })
+    }
+
+    /// Refuses a schedule that the hosts of a new cluster could not get.
+    fn check_backup_hosts(&self) -> Result<(), ObserveError> {
+        if !self.is_restoring {
+            planner::backups::check_bare_hosts(
+                &self.spec,
+                &setup::jobs_of_bare_hosts(&self.spec)?,
+            )?;
+        }
+        Ok(())
     }
 
     fn repoint(&self) -> ApiserverRequest {
@@ -187,7 +200,6 @@ pub struct Planned {
 
 enum Course {
     Create(Box<Creation>),
-    CreateEtcd(Box<etcd_only::PlannedCreation>),
     Change(Box<MemberChange<phase::Phase>>),
 }
 
@@ -209,8 +221,8 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     let gets_blind_checks = spec.frontend.accept != request.spec.frontend.accept;
     request.set_spec(spec.clone());
     let (mut plan, course) = if is_new {
-        schedule::check_bare_hosts(&request)?;
-        let creation = Box::pin(Creation::plan(request)).await?;
+        request.check_backup_hosts()?;
+        let creation = Box::pin(Creation::with_masters(request)).await?;
         (creation.plan.clone(), Course::Create(Box::new(creation)))
     } else {
         let change = Box::pin(plan_change(request, false)).await?;
@@ -249,7 +261,8 @@ async fn plan_change(
     let mut notes = planner::preflight::check(&request.spec, &facts, &skipped)?;
     let mut inventory = Box::pin(check_hosts::survey(&request, &facts, Servers::Declared)).await?;
     notes.extend(planner::hosts::check(&request.planning(), &inventory)?);
-    proxy::check(&request.spec, &facts.names())?;
+    check_hosts::add_proxies(&request, &mut inventory)?;
+    planner::front_end::check_proxies(&inventory)?;
     facts.newcomers = Box::pin(newcomers::observe(&request, &facts)).await?;
     notes.extend(facts.newcomers.warnings.iter().cloned());
     let differences = facts.newcomers.differences.clone();
@@ -310,10 +323,6 @@ impl Planned {
         let (run, change) = match self.course {
             Course::Change(change) => (run, *change),
             Course::Create(creation) => {
-                let (run, request) = Box::pin(creation.apply(run, events)).await?;
-                Box::pin(plan_rest(run, request, events)).await?
-            }
-            Course::CreateEtcd(creation) => {
                 let (run, request) = Box::pin(creation.apply(run, events)).await?;
                 Box::pin(plan_rest(run, request, events)).await?
             }

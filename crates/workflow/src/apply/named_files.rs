@@ -2,14 +2,15 @@
 
 use std::path::PathBuf;
 
-use etcdha_host::stat;
-use etcdha_model::{ClusterSpec, Diagnostic, Role, Severity};
+use etcdha_host::{files, stat};
+use etcdha_inventory::node_setup::FoundFile;
+use etcdha_model::{ClusterSpec, Diagnostic, Refusal, Role, Severity};
+use etcdha_planner::commands::apply::inputs::{input_paths, parse_inputs};
+use etcdha_planner::kubeadm_config::render::{KubeadmConfigError, KubeadmKind, KubeadmRequest};
+use etcdha_planner::request::Inputs;
 
-use super::read_inputs;
 use crate::config::kubeadm_file::read_user_config;
-use crate::kubeadm::config::{
-    KubeadmConfigError, KubeadmKind, KubeadmRequest, render_with_user_config,
-};
+use crate::kubeadm::config::render_with_user_config;
 
 /// Finds what `apply` would refuse in these files.
 pub fn named_file_diagnostics(spec: &ClusterSpec) -> Vec<Diagnostic> {
@@ -107,4 +108,19 @@ fn diagnostic(severity: Severity, key: &str, message: &str) -> Diagnostic {
         position: None,
         excerpt: Vec::new(),
     }
+}
+
+/// Reads and parses the files that the cluster file names for `apply`.
+///
+/// # Errors
+/// One of them can't be read or is invalid.
+pub fn read_inputs(spec: &ClusterSpec) -> Result<Inputs, Refusal> {
+    let read = |path: &PathBuf| {
+        let bytes = files::read(path).map_err(|error| error.source.to_string());
+        (
+            path.clone(),
+            bytes.map(|bytes| FoundFile { bytes, mode: 0o600 }),
+        )
+    };
+    parse_inputs(spec, &input_paths(spec).map(read).collect())
 }

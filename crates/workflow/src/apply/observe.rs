@@ -14,32 +14,29 @@ use etcdha_inventory::CaCopy;
 use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::nodes::{
-    ClusterNodes, ConfigMapFacts, KubeProxyFacts, KubeadmFacts, NODE_CA, NameUse, Newcomers,
-    NodeFacts, is_node,
+    ClusterNodes, ConfigMapFacts, KubeProxyFacts, NODE_CA, NameUse, Newcomers, NodeFacts, is_node,
 };
-use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
-use etcdha_manifest::proxy_variables::bypass;
+use etcdha_manifest::kubeadm::server_of;
 use etcdha_model::kubernetes::{ListedNode, config_map_path};
-use etcdha_model::request::{Query, WorkflowRequest};
-use etcdha_model::{MemberSpec, RefusalId, Role, Topology, advice, file_text};
-use etcdha_planner::commands::apply as planner;
+use etcdha_model::{MemberSpec, Role, Topology, file_text};
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
+use etcdha_planner::commands::apply::facts::{
+    kubeadm, needs_restart_for_proxy, no_apiserver, unreadable_kubeconfig,
+};
 use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
 use etcdha_steps::{
-    Action, ApiClient, ApplyAddon, BootstrapKubelet, KUBELET_CONF, KubeProxyEdit, KubeadmJoin,
-    Plan, SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
+    ApiClient, ApplyAddon, BootstrapKubelet, KUBELET_CONF, KubeProxyEdit, KubeadmJoin,
+    SetConfigMapServer, SetDrained, SetServer,
 };
 use zeroize::Zeroizing;
 
 use super::resolve::name_use;
 use super::{ApplyRequest, absent, preflight};
-use crate::collect::control_plane::named_server;
-use crate::frontend::files::installed_addresses;
+use crate::frontend::install::installed_addresses;
 use crate::hosts::files::kubeconfig_server;
 use crate::hosts::kubelet;
-use crate::kubeadm::update;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The scheduler and the controller manager use their own node's apiserver.
@@ -98,14 +95,6 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
         has_tokens,
         nodes,
     })
-}
-
-/// A kubelet that uses the front end's name has to restart if its process lacks that name in
-/// `NO_PROXY`, also if its server stays the same.
-fn needs_restart_for_proxy(spec: &Cluster, node: &NodeFacts) -> bool {
-    let endpoint = shared_endpoint(spec).filter(|_| spec.frontend.vip.is_some());
-    let used = endpoint.filter(|endpoint| node.kubelet_server() == Some(endpoint));
-    used.is_some_and(|used| bypass(&node.kubelet.proxy_variables, &[used.host]).is_some())
 }
 
 /// Returns access to the source's apiserver.
@@ -178,23 +167,6 @@ pub(super) async fn find_source(
     Err(no_apiserver(&reasons).into())
 }
 
-pub(super) fn no_apiserver(reasons: &[String]) -> Refusal {
-    if reasons.is_empty() {
-        let what = format!("no master of the cluster file has {ADMIN_CONF}");
-        let fix = advice!(
-            "correct the cluster file; {} creates a cluster on bare hosts",
-            WorkflowRequest::Apply
-        );
-        return Refusal::new(RefusalId::NoApiserver, what, fix);
-    }
-    let what = format!("no apiserver can be used\n{}", reasons.join("\n"));
-    Refusal::new(
-        RefusalId::NoApiserver,
-        what,
-        advice!("{} shows what is wrong", Query::Status),
-    )
-}
-
 async fn config_maps(
     access: &ApiAccess,
 ) -> Result<(Vec<ConfigMapFacts>, KubeProxyFacts), ApiError> {
@@ -228,55 +200,6 @@ async fn config_maps(
     Ok((found, kube_proxy))
 }
 
-/// Parses kubeadm's configuration, and merges the cluster file into it if that has an endpoint.
-pub(super) fn kubeadm(
-    spec: &Cluster,
-    client: &ApiClient,
-    text: Option<&str>,
-) -> Result<KubeadmFacts, Refusal> {
-    let unread = |why: String| {
-        let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
-        let fix = "apply works on clusters of kubeadm; upload that cluster's configuration: kubeadm \
-                   init phase upload-config kubeadm --config FILE";
-        Refusal::new(RefusalId::KubeadmConfigUnread, what, fix)
-    };
-    let text = text.ok_or_else(|| unread("it does not exist".into()))?;
-    let (live, api) = ClusterConfiguration::parse(text).map_err(unread)?;
-    if live.is_external() != (spec.topology == Topology::External) {
-        return Err(planner::preflight::topology_differs(
-            "kubeadm's configuration",
-        ));
-    }
-    let observed = update::Observed {
-        config: Ok(UpdateKubeadmConfig {
-            url: client.url.clone(),
-            credentials: client.credentials.clone(),
-            before: text.to_owned(),
-            after: text.to_owned(),
-            what: None,
-        }),
-        etcd_pods: Vec::new(),
-    };
-    let update = match shared_endpoint(spec) {
-        Some(_) => update::plan(spec, &observed)?,
-        None => Plan::default(),
-    };
-    let config = match update.steps.first().map(|step| &step.action) {
-        Some(Action::UpdateKubeadmConfig(step)) => {
-            ClusterConfiguration::parse(&step.after).map_err(unread)?.0
-        }
-        _ => live,
-    };
-    Ok(KubeadmFacts {
-        endpoint: named_server(spec, ConfigMap::KubeadmConfig, text).map_err(unread)?,
-        leads_to_one_master: false,
-        text: text.to_owned(),
-        update,
-        config,
-        api,
-    })
-}
-
 /// Compares a node's Kubernetes CA with the cluster's, unless one of the two is missing.
 fn ca_copy(node: &Node, ca: Option<&[u8]>) -> Result<Option<CaCopy>, FileError> {
     let own = node.read(Path::new(NODE_CA))?;
@@ -308,10 +231,9 @@ pub(super) fn observe_node(
         if matches!(server, Some(Err(_))) && is_left_empty(node, path)? {
             continue;
         }
-        let server = server.transpose().map_err(|why| {
-            let what = format!("{}: {path}: {why}", node.name);
-            Refusal::new(RefusalId::KubeconfigUnreadable, what, "repair that file")
-        })?;
+        let server = server
+            .transpose()
+            .map_err(|why| unreadable_kubeconfig(&node.name, path, &why))?;
         kubeconfigs.extend(server.map(|server| (path, server)));
     }
     let exists = |path: &str| stat::exists(node.path(path));

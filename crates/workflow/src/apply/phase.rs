@@ -1,22 +1,29 @@
 //! A phase of `apply` or `reset` on a cluster that runs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::Context;
+use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::RefusalId;
 use etcdha_planner::commands::apply::order::{Work, add_etcd_names};
-use etcdha_planner::commands::apply::stage::{HostStage, Stage};
-use etcdha_planner::guards::known::require_nodes;
-use etcdha_steps::Plan;
+use etcdha_planner::commands::apply::stage::Stage;
+use etcdha_planner::simulator::predict;
+use etcdha_steps::{Plan, Step};
+use tokio::time::{Instant, sleep};
 
-use super::schedule::{self, ScheduleHosts};
-use super::{ApplyRequest, absent, etcd_changes, newcomers, observe, stage};
+use super::{ApplyRequest, absent, etcd_changes, observe, setup};
 use crate::ObserveError;
-use crate::member::expected::Expected;
 use crate::member::phases::{self as members, MemberChange, Predicted, Summary};
 use crate::run::phases::{self, PlannedPhase};
+
+/// How long the Nodes that have just joined get to become ready.
+const NODES_READY: Duration = Duration::from_secs(120);
+
+const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Phase {
     work: Work,
@@ -25,45 +32,74 @@ pub(super) struct Phase {
     initial: Arc<Inventory>,
 }
 
-/// Plans these phases of `command`, and changes nothing.
+/// Plans these phases of `command`, and changes nothing. The inventory gets the facts that it lacks
+/// for them, apart from the hosts that join, which the guards have needed before.
 pub(super) async fn plan_all(
     command: &str,
     works: Vec<Work>,
     request: &Arc<ApplyRequest>,
-    inventory: Inventory,
+    mut inventory: Inventory,
     access: &ClusterAccess,
 ) -> Result<MemberChange<Phase>, ObserveError> {
-    let nodes = inventory.nodes.known();
-    let expected = Expected {
-        nodes_to_join: Some(nodes.map(ClusterNodes::nodes_to_join).unwrap_or_default()),
-        ..Expected::default()
-    };
+    let mut parts = Vec::from_iter(works.iter().flat_map(Work::needs).copied());
+    parts.retain(|part| *part != SetupPart::Newcomers);
+    Box::pin(setup::add_from_api(request, &parts, &mut inventory)).await?;
+    setup::add(request, &parts, &mut inventory)?;
     let initial = Arc::new(inventory);
     let phases = works.into_iter().map(|work| Phase {
         work,
         request: Arc::clone(request),
         initial: Arc::clone(&initial),
     });
-    MemberChange::plan_from(expected, command, phases.collect(), Vec::new(), access).await
+    MemberChange::plan_in_order(command, phases.collect(), Vec::new(), access).await
+}
+
+/// Collects what a phase needs to know about these nodes now, and plans it. No apiserver is asked.
+pub(super) fn plan_for_nodes(
+    stage: &Stage,
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+) -> Result<Plan, ObserveError> {
+    let mut inventory = request.empty_inventory();
+    inventory.nodes = Fact::Known(facts.clone());
+    setup::add(request, stage.needs(), &mut inventory)?;
+    Ok(stage.plan(&request.planning(), &inventory)?)
 }
 
 impl Phase {
-    /// Returns the initial inventory for a prediction, and otherwise collects the nodes again.
-    async fn inventory(&self, is_prediction: bool) -> Result<Arc<Inventory>, ObserveError> {
-        if is_prediction {
-            return Ok(Arc::clone(&self.initial));
+    /// Collects the facts for a phase whose turn has come.
+    async fn collect(&self, stage: &Stage) -> Result<Inventory, ObserveError> {
+        let request = &self.request;
+        let mut inventory = request.empty_inventory();
+        if !request.is_etcd_only() {
+            inventory.nodes = Fact::Known(Box::pin(observe::observe(request)).await?);
         }
-        let mut facts = Box::pin(observe::observe(&self.request)).await?;
-        if matches!(
-            self.work,
-            Work::Nodes(Stage::Preflight | Stage::Join | Stage::ControlPlane)
-                | Work::Hosts(HostStage::Configure)
-        ) {
-            facts.newcomers = Box::pin(newcomers::observe(&self.request, &facts)).await?;
+        Box::pin(setup::add_from_api(request, stage.needs(), &mut inventory)).await?;
+        setup::add(request, stage.needs(), &mut inventory)?;
+        Ok(inventory)
+    }
+
+    fn on_nodes(
+        &self,
+        stage: &Stage,
+        inventory: &Inventory,
+        access: &ClusterAccess,
+    ) -> Result<PlannedPhase<Summary>, ObserveError> {
+        let plan = stage.plan(&self.request.planning(), inventory)?;
+        Ok(self.with_context(plan, access))
+    }
+
+    fn with_context(&self, plan: Plan, access: &ClusterAccess) -> PlannedPhase<Summary> {
+        let context = Context {
+            access: Some(access.clone()),
+            ..self.request.context_for(&plan)
+        };
+        PlannedPhase {
+            plan,
+            context,
+            summary: Summary::Apply,
+            serving: Some(access.clone()),
         }
-        let mut inventory = self.request.empty_inventory();
-        inventory.nodes = Fact::Known(facts);
-        Ok(Arc::new(inventory))
     }
 }
 
@@ -75,7 +111,19 @@ impl phases::Phase for Phase {
         &self,
         access: &ClusterAccess,
     ) -> Result<PlannedPhase<Summary>, ObserveError> {
-        self.predict(access, &mut Expected::default()).await
+        if let Work::Nodes(stage) = &self.work {
+            return self.on_nodes(stage, &Box::pin(self.collect(stage)).await?, access);
+        }
+        let begin = Instant::now();
+        loop {
+            let planned = Box::pin(self.predict(access, &[])).await;
+            // A new master is NotReady until the network plugin has started there.
+            let may_pass = matches!(&planned, Err(ObserveError::Refused(refusal)) if refusal.id == RefusalId::NodeAboutToFail);
+            if !may_pass || !matches!(self.work, Work::Turns(_)) || begin.elapsed() > NODES_READY {
+                return planned;
+            }
+            sleep(INTERVAL).await;
+        }
     }
 
     fn may_gain_work(&self) -> bool {
@@ -85,13 +133,13 @@ impl phases::Phase for Phase {
                 | Stage::DeleteNodes
                 | Stage::KubeProxy
                 | Stage::Addons
-                | Stage::RestoreApiservers,
-            )
-            | Work::Hosts(HostStage::Declare | HostStage::Proxy) => false,
-            Work::Hosts(HostStage::Prepare | HostStage::BypassProxy) => {
-                self.request.packages.is_some()
-            }
-            Work::Hosts(HostStage::Schedule) => self.request.spec.backup.is_some(),
+                | Stage::RestoreApiservers
+                | Stage::Declare
+                | Stage::MemberCertificates
+                | Stage::Proxy,
+            ) => false,
+            Work::Nodes(Stage::Prepare | Stage::BypassProxy) => self.request.packages.is_some(),
+            Work::Nodes(Stage::Schedule) => self.request.spec.backup.is_some(),
             _ => true,
         }
     }
@@ -105,44 +153,17 @@ impl Predicted for Phase {
     async fn predict(
         &self,
         access: &ClusterAccess,
-        expected: &mut Expected,
+        earlier: &[Step],
     ) -> Result<PlannedPhase<Summary>, ObserveError> {
         let request = &self.request;
-        let is_prediction = expected.nodes_to_join.is_some();
-        let planned = |plan: Plan, context| PlannedPhase {
-            plan,
-            context,
-            summary: Summary::Apply,
-            serving: Some(access.clone()),
-        };
-        // These steps may also run on nodes that are absent.
-        let on_nodes = |plan: Plan| {
-            let context = request.context_for(&plan);
-            planned(plan, context)
-        };
         let of_members = match &self.work {
             Work::Nodes(stage) => {
-                let inventory = self.inventory(is_prediction).await?;
-                return Ok(on_nodes(stage.plan(&request.planning(), &inventory)?));
-            }
-            Work::Hosts(HostStage::Schedule) if request.is_etcd_only() => {
-                let hosts = ScheduleHosts::of_members(request, is_prediction)?;
-                return Ok(on_nodes(schedule::plan(request, &hosts)?));
-            }
-            Work::Hosts(stage) => {
-                let inventory = self.inventory(is_prediction).await?;
-                let (_, facts) = require_nodes(&inventory)?;
-                return Ok(on_nodes(
-                    Box::pin(stage::plan(stage, request, facts, is_prediction)).await?,
-                ));
+                let inventory = predict(Inventory::clone(&self.initial), earlier);
+                return self.on_nodes(stage, &inventory, access);
             }
             Work::Turns(change) => {
-                let plan = Box::pin(etcd_changes::plan(*change, request, access, expected)).await?;
-                let context = Context {
-                    access: Some(access.clone()),
-                    ..request.spec.context_for(&plan)
-                };
-                return Ok(planned(plan, context));
+                let plan = Box::pin(etcd_changes::plan(*change, request, access, earlier)).await?;
+                return Ok(self.with_context(plan, access));
             }
             Work::Add(add) => {
                 let mut add = request.add.with(add.clone());
@@ -160,12 +181,12 @@ impl Predicted for Phase {
             }
             Work::UseAllMembers => members::Phase::UseAllMembers(request.repoint()),
         };
-        Box::pin(of_members.predict(access, expected)).await
+        Box::pin(of_members.predict(access, earlier)).await
     }
 
     fn warns_without_steps(&self) -> bool {
         match &self.work {
-            Work::Nodes(_) | Work::Hosts(_) => true,
+            Work::Nodes(_) => true,
             Work::Add(add) => add.existing.in_apply.is_some(),
             Work::Remove { .. } | Work::UseAllMembers | Work::Turns(_) => false,
         }

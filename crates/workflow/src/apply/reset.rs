@@ -11,22 +11,20 @@ use std::sync::Arc;
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_engine::{Context, Events};
 use etcdha_host::{parallel_map, stat};
-use etcdha_inventory::nodes::{NODE_CA, NodeChecks, is_node};
-use etcdha_inventory::wiping::HostToWipe;
+use etcdha_inventory::nodes::{NODE_CA, NodeChecks};
 use etcdha_inventory::{EtcdProcess, Fact, Inventory, Part};
 use etcdha_model::{MemberSpec, NodeName, counted};
 use etcdha_planner::commands::apply::reset::{
     ensure_all_declared, ensure_all_members, ensure_one_cluster,
 };
 use etcdha_planner::commands::apply::still_used::Servers;
-use etcdha_planner::commands::apply::wipe::plan as plan_wipe;
-use etcdha_planner::commands::apply::{hosts, order, stage};
-use etcdha_steps::{KUBELET_CONF, Plan, Step};
+use etcdha_planner::commands::apply::wipe::all_hosts;
+use etcdha_planner::commands::apply::{hosts, order};
+use etcdha_steps::{KUBELET_CONF, Plan};
 
 use super::observe::{self, has_other_ca};
 use super::{ApplyRequest, check_hosts, phase, preflight, wipe};
 use crate::ObserveError;
-use crate::certs::last_copies::keeping_last_copies;
 use crate::hosts::etcd_access::{AccessError, cluster_access};
 use crate::hosts::identity;
 use crate::member::phases::MemberChange;
@@ -176,28 +174,16 @@ impl Reset {
     }
 
     fn wipe(&self, members: &[MemberSpec]) -> Result<Plan, ObserveError> {
-        let steps = parallel_map(members, |member| {
-            let spec = &self.request.spec;
-            let node = is_node(member).then(|| wipe::node(spec, member, &spec.pki.host_dir));
-            let host = HostToWipe {
-                job_removals: wipe::schedule(spec, member)?,
-                member: wipe::member(&self.request, member)?,
-                node: node.transpose()?,
-            };
-            let actions = plan_wipe(spec, member, &host, self.request.remove.wait_seconds);
-            let actions = keeping_last_copies(spec, member, &self.members, actions)?;
-            let steps = actions
-                .into_iter()
-                .map(|it| Step::new(&member.name, it).independent());
-            Ok(Vec::from_iter(steps))
+        let request = &self.request;
+        let spec = &request.spec;
+        let hosts = parallel_map(members, |member| {
+            wipe::observe(request, member, true, &spec.pki.host_dir, &self.members)
         });
-        let steps = steps
-            .into_iter()
-            .collect::<Result<Vec<_>, ObserveError>>()?;
-        Ok(Plan {
-            headline: "wipe the hosts".to_owned(),
-            ..stage::of_steps(steps.concat())
-        })
+        let mut inventory = request.empty_inventory();
+        for (member, host) in members.iter().zip(hosts) {
+            inventory.wiping.insert(member.name.clone(), host?);
+        }
+        Ok(all_hosts(spec, &inventory, request.remove.wait_seconds))
     }
 
     fn unprepare(&self) -> Result<Plan, ObserveError> {

@@ -10,15 +10,15 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
-use etcdha_inventory::nodes::{Missing, SharedFiles};
+use etcdha_inventory::nodes::{Missing, Obstacle, SharedFiles};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
-use etcdha_model::{RefusalId, node_path};
+use etcdha_model::node_path;
 use etcdha_steps::CopyFromMaster;
 
+use crate::Cluster;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::pod_files::{add_pod, files_below};
-use crate::{Cluster, ObserveError, Refusal};
 
 /// Lists the keys of a master, and what its `pods` read.
 pub(super) fn list(
@@ -26,7 +26,7 @@ pub(super) fn list(
     source: &Node,
     config: &ClusterConfiguration,
     pods: &[ComponentPod],
-) -> Result<SharedFiles, ObserveError> {
+) -> Result<SharedFiles, FileError> {
     let mut found = SharedFiles::default();
     let mut keys = config.shared_keys();
     if let Some(key) = config.etcd_ca_key() {
@@ -35,12 +35,10 @@ pub(super) fn list(
         keys.extend((!is_operators || stat::exists(source.path(&key))?).then_some(key));
     }
     for path in keys {
-        let Some(digest) = digest(source.path(&path))? else {
-            let what = format!("{} has no {}", source.name, path.display());
-            let fix = "masters can't join or leave without it: copy it there from another master";
-            return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
-        };
-        found.files.insert(path, Some(digest));
+        match digest(source.path(&path))? {
+            Some(digest) => drop(found.files.insert(path, Some(digest))),
+            None => found.lost_keys.push(path),
+        }
     }
     for pod in pods {
         add_pod(&mut found, source, pod, config.certificates_dir())?;
@@ -53,34 +51,24 @@ pub(super) fn can_have(node: &Node, path: &Path) -> Result<bool, FileError> {
     Ok(stat::exists(node.path(path))? || !node.is_read_only(path)?)
 }
 
-/// Returns what a new master lacks, and refuses what it has in another form or can't be given.
+/// Returns what a new master lacks, or what keeps it from getting that.
 pub(super) fn missing(
     shared: &SharedFiles,
     source: &Node,
     node: &Node,
-) -> Result<Missing, ObserveError> {
-    let name = &node.name;
+) -> Result<Result<Missing, Obstacle>, FileError> {
     let mut files = BTreeSet::new();
     for (path, expected) in &shared.files {
         let found = digest(node.path(path))?;
         if found.is_none() {
             files.insert(path.clone());
         } else if expected.is_some() && found != *expected {
-            let what = format!(
-                "{name} has another {} than the running masters",
-                path.display()
-            );
-            let fix = format!("move it away on {name}: etcdha copies the right one");
-            return Err(Refusal::new(RefusalId::SharedFileDiffers, what, fix).into());
+            return Ok(Err(Obstacle::OtherFile(path.clone())));
         }
     }
     for socket in &shared.sockets {
         if !stat::exists(node.path(socket))? {
-            let (socket, old) = (socket.display(), &source.name);
-            let what =
-                format!("the control plane of {old} uses the socket {socket}, which {name} lacks");
-            let fix = format!("start the program that serves it, such as a KMS plugin, on {name}");
-            return Err(Refusal::new(RefusalId::MasterNotReproducible, what, fix).into());
+            return Ok(Err(Obstacle::NoSocket(socket.clone())));
         }
     }
     let mut directories = Vec::new();
@@ -100,10 +88,7 @@ pub(super) fn missing(
             Some(FileKind::File) if volume.is_read_only => files.extend([path.clone()]),
             // The kubelet would make a directory in the place of a file that has no type.
             Some(FileKind::File) if volume.path_type != "FileOrCreate" => {
-                let path = path.display();
-                let what = format!("the control plane writes to {path}, which {name} lacks");
-                let fix = format!("create that file on {name}");
-                return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
+                return Ok(Err(Obstacle::NoWrittenFile(path.clone())));
             }
             _ => {}
         }
@@ -114,20 +99,14 @@ pub(super) fn missing(
     let volumes = volumes.filter(|volume| !volume.is_for_flex_volumes());
     for path in files.iter().chain(volumes.map(|volume| &volume.path)) {
         if !can_have(node, path)? {
-            let (path, old) = (path.display(), &source.name);
-            let what = format!(
-                "the control plane of {old} uses {path}, which would be on a read-only file system on {name}"
-            );
-            let fix =
-                format!("put it into the image of {name}, or move it on {old}, such as to /etc");
-            return Err(Refusal::new(RefusalId::MasterNotReproducible, what, fix).into());
+            return Ok(Err(Obstacle::ReadOnly(path.clone())));
         }
     }
-    Ok(Missing {
+    Ok(Ok(Missing {
         from: Some(source.name.clone()),
         files: files.into_iter().collect(),
         directories,
-    })
+    }))
 }
 
 /// A volume that a new master has already, such as /usr/share/zoneinfo, is that host's own. That is
@@ -190,7 +169,7 @@ mod tests {
             files::ensure_dir(node.path("/etc/hooks"), 0o755).unwrap();
         }
         std::os::unix::fs::symlink("gone", roots[0].path().join("etc/hooks/link")).unwrap();
-        let lacking = || missing(&shared, &source, &new).unwrap();
+        let lacking = || missing(&shared, &source, &new).unwrap().unwrap();
         assert!(lacking().directories.is_empty());
 
         let copied = || lacking().files.len();

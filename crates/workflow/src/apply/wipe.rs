@@ -3,30 +3,54 @@
 use std::path::Path;
 
 use etcdha_host::{files, stat};
-use etcdha_inventory::wiping::{MemberToWipe, NodeToWipe};
+use etcdha_inventory::nodes::is_node;
+use etcdha_inventory::wiping::{HostToWipe, MemberToWipe, NodeToWipe};
 use etcdha_inventory::{InstalledMember, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::host::DataDirState;
 use etcdha_model::{MemberSpec, PkiLayout, PkiSpec, Role, Topology};
-use etcdha_planner::commands::apply::wipe::unclear_member;
-use etcdha_steps::{Action, FileExpectation, KUBELET_CONF, Supervisor};
+use etcdha_planner::commands::apply::wipe::{self, unclear_member};
+use etcdha_planner::commands::frontend::install::{InstallRequest, plan_removal};
+use etcdha_planner::commands::frontend::proxy::removal as proxy_removal;
+use etcdha_planner::commands::schedule::removal_from_leaving;
+use etcdha_steps::{FileExpectation, KUBELET_CONF, Supervisor};
 
 use super::ApplyRequest;
-use super::newcomers::read_pod;
-use crate::frontend::install::{self, InstallRequest};
-use crate::frontend::proxy;
+use crate::certs::last_copies::last_copies;
+use crate::frontend::{install, proxy};
+use crate::hosts::components::read_pod;
 use crate::hosts::files::removal;
 use crate::hosts::installed::locate_member;
 use crate::hosts::kubelet;
-use crate::snapshot::schedule::removal_from_leaving;
+use crate::snapshot::schedule::find_installed;
 use crate::{Cluster, ObserveError};
 
-/// Returns the steps that remove the backup jobs.
-pub(super) fn schedule(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Action>, ObserveError> {
-    if member.is_worker() {
-        return Ok(Vec::new());
+/// Reads a host. It `has_member` unless its member leaves the cluster by `member remove`. The `leaving`
+/// hosts are wiped, too, so their copies of a key do not count.
+pub(super) fn observe(
+    request: &ApplyRequest,
+    entry: &MemberSpec,
+    has_member: bool,
+    certificates_dir: &Path,
+    leaving: &[MemberSpec],
+) -> Result<HostToWipe, ObserveError> {
+    let spec = &request.spec;
+    let mut host = HostToWipe::default();
+    if !entry.is_worker() {
+        host.job_removals = removal_from_leaving(&find_installed(&spec.node(entry))?);
     }
-    Ok(removal_from_leaving(&spec.node(member))?)
+    if has_member {
+        host.member = member(request, entry)?;
+    }
+    if is_node(entry) {
+        host.node = Some(node(spec, entry, certificates_dir)?);
+    }
+    let actions = wipe::plan(spec, entry, &host, 0);
+    let directories = actions
+        .iter()
+        .filter_map(|action| wipe::deleted_keys(spec, action));
+    host.last_copies = last_copies(spec, entry, leaving, directories)?;
+    Ok(host)
 }
 
 /// Reads the member where its etcd really keeps its data.
@@ -75,7 +99,7 @@ pub(super) fn member(
 }
 
 /// Reads the proxies, the front end and Kubernetes.
-pub(super) fn node(
+fn node(
     spec: &Cluster,
     member: &MemberSpec,
     usual_certificates_dir: &Path,
@@ -90,18 +114,12 @@ pub(super) fn node(
         usual_certificates_dir
     };
     let certificates_dir = mounted.as_deref().unwrap_or(fallback);
-    let request = InstallRequest {
-        spec: spec.with_spec(etcdha_model::ClusterSpec {
-            members: vec![member.clone()],
-            ..spec.spec.clone()
-        }),
-        nodes: Vec::new(),
-        kind: None,
-        default_kind: None,
-        image: None,
-        binary: None,
-    };
-    let has_front_end = !install::plan_removal(&request, &install::observe(&request)?)?.is_empty();
+    let alone = spec.with_spec(etcdha_model::ClusterSpec {
+        members: vec![member.clone()],
+        ..spec.spec.clone()
+    });
+    let request = InstallRequest::new(&alone);
+    let has_front_end = !plan_removal(&request, &install::observe(&alone, &request)?)?.is_empty();
     let has_kubernetes = stat::exists(node.path(KUBELET_CONF))?
         || !node.manifests(Path::new(MANIFEST_DIR))?.is_empty()
         || files::list(node.path(certificates_dir))?
@@ -110,7 +128,7 @@ pub(super) fn node(
         || (spec.topology == Topology::Stacked
             && stat::exists(node.path(certificates_dir).join("etcd"))?);
     Ok(NodeToWipe {
-        proxy_removals: proxy::plan_removal(&node)?,
+        proxy_removals: proxy_removal(&proxy::installed(&node)?),
         has_front_end,
         drop_in_removals: kubelet::drop_in_removals(&node)?,
         has_kubernetes,

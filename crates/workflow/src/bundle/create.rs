@@ -6,20 +6,20 @@ use std::path::Path;
 use etcdha_formats::bundle::{Bundle, BundleFile};
 use etcdha_formats::snapshot::packing::{PackOptions, pack};
 use etcdha_host::files;
+use etcdha_inventory::node_setup::BINARY_ON_HOST;
 use etcdha_manifest::ClusterState;
 use etcdha_model::request::{
     AddRequest, FrontEndRequest, Query, RepointRequest, Request, SetupRequest,
 };
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, SshSpec, advice, hex};
 use etcdha_pki::kinds_of;
+use etcdha_planner::commands::frontend::files::FrontendKind;
 use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE, ca_in, etcd_manifest, pair_in};
 
 use super::{BundlingError, ensure_valid};
 use crate::Refusal;
 use crate::config::file::DEFAULT_PATHS;
-use crate::frontend::files::FrontendKind;
 use crate::frontend::write::{WriteError, WriteKind, WriteRequest, rendered};
-use crate::hosts::program::BINARY_ON_HOST;
 use crate::manifest::render::{MemberRequest, UnitRequest, render_pod, render_service};
 
 /// The operator's options.

@@ -4,6 +4,9 @@
 //! Invariant: a bundle holds only its own node's keys, and `apply` writes only certificates, the
 //! cluster file and the front end's files. It never starts etcd: a member that starts before it is
 //! added to the cluster just crashes.
+//!
+//! A bundle has files and never steps. The host's own etcdha plans from what it finds there, because
+//! a plan that was made elsewhere is outdated when it arrives.
 
 mod apply;
 mod create;

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 use super::{BundlingError, ensure_valid};
 use crate::config::file::DEFAULT_PATHS;
 use crate::config::operator_file::read_secret;
-use crate::{Cluster, Refusal, frontend};
+use crate::{Cluster, Refusal};
 
 /// A validated bundle.
 #[derive(Clone, Debug)]
@@ -143,7 +143,11 @@ fn read_start(path: &Path) -> Result<Zeroizing<Vec<u8>>, BundlingError> {
 
 /// Returns the paths of all bundle files other than etcd's certificates and keys.
 pub(super) fn public_paths() -> Vec<PathBuf> {
-    [vec![DEFAULT_PATHS[1].into()], frontend::files::all_paths()].concat()
+    [
+        vec![DEFAULT_PATHS[1].into()],
+        etcdha_planner::commands::frontend::files::all_paths(),
+    ]
+    .concat()
 }
 
 fn declared(bundle: &Bundle) -> Option<(ClusterSpec, MemberSpec)> {

@@ -1,4 +1,7 @@
 //! Collects the facts for the commands that change all certificates of a cluster, and plans them.
+//!
+//! The facts are each file, the programs that read it only at their start, and the ports that present
+//! it. Collecting them needs only ssh, so it works after the certificates have expired.
 
 mod cluster_info;
 mod observe;

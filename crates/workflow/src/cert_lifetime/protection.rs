@@ -1,6 +1,9 @@
 //! Decides where the new key of a rotation has a passphrase.
 //!
 //! Invariant: a key that is encrypted is only replaced by one that has the same passphrase.
+//!
+//! The host that holds `ca-rotation.pem` makes each form of the key, and sends it to the others. So
+//! no unencrypted copy lies on a disk that had none.
 
 use etcdha_engine::parse_key;
 use etcdha_host::HostPath;

@@ -2,6 +2,9 @@
 //! certificate, and `certs renew --all` installs what the issuer returns.
 //!
 //! Invariant: the keys stay the same, so a certificate fits whenever it comes back.
+//!
+//! What the issuer returns takes the place of etcdha's own signature in the same plan, if it has the
+//! old subject, names and usages.
 
 use std::path::{Path, PathBuf};
 

@@ -2,6 +2,10 @@
 //!
 //! It holds the new key, the new CA, the old CA, and the old leaves, with which the last gate
 //! proves that the old CA is refused. The key is encrypted there if it will be so anywhere.
+//!
+//! Separate CAs for clients and peers are rotated one at a time, and the old CA in the file says
+//! which. The file is looked for on every member that answers, because operators may name different
+//! copies of the CA.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

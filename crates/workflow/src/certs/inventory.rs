@@ -15,13 +15,13 @@ use etcdha_inventory::certificate_files::{
 };
 use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, Role, Scheme};
 use etcdha_pki::{ca_paths, kinds_of};
+use etcdha_planner::commands::frontend::files::CONFIG_DIR;
 use etcdha_planner::member_files::{ca_in, pair_in};
 use etcdha_steps::certificate_file::chains;
 use zeroize::Zeroizing;
 
 use crate::Cluster;
 use crate::apiserver::nodes::find_manifest;
-use crate::frontend::files::CONFIG_DIR;
 use crate::hosts::ca_location::{ca_files, is_reachable, rotation_files};
 use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::files::{if_readable, operator_node};

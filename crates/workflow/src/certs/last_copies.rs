@@ -12,7 +12,7 @@ use etcdha_host::stat;
 use etcdha_host::walk::{WalkedFile, walk};
 use etcdha_model::{MemberSpec, Sha256, hex};
 use etcdha_pki::inspect::{self, CertificateFacts, key_matches};
-use etcdha_steps::{Action, KeepDirectory};
+use etcdha_steps::KeepDirectory;
 
 use crate::Cluster;
 use crate::hosts::identity;
@@ -20,38 +20,27 @@ use crate::hosts::identity;
 /// The backups of the root user, which is who resets a host.
 const BACKUPS: &str = "/var/lib/etcdha/backups";
 
-/// Returns the actions that wipe `member`, each preceded by a copy of the directory that it deletes
-/// if that has the last copy of a key. The copies on the `leaving` hosts do not count.
+/// Returns the steps that copy those of the `directories` of `member` which have the last copy of a key.
+/// The copies on the `leaving` hosts do not count.
 ///
 /// # Errors
 /// The host's files can't be read.
-pub(crate) fn keeping_last_copies(
+pub(crate) fn last_copies<'d>(
     spec: &Cluster,
     member: &MemberSpec,
     leaving: &[MemberSpec],
-    actions: Vec<Action>,
-) -> Result<Vec<Action>, FileError> {
-    let mut all = Vec::new();
-    for action in actions {
-        let deleted = match &action {
-            Action::KubeadmReset(reset) => Some(&reset.certificates_dir),
-            Action::RemoveDir(remove) if remove.path.starts_with(&spec.pki.host_dir) => {
-                Some(&remove.path)
-            }
-            _ => None,
-        };
-        if let Some(directory) = deleted {
-            let staying = spec
-                .all_but_workers()
-                .filter(|other| other.name != member.name && !leaving.contains(other));
-            let keep = plan_copy(&spec.node(member), directory, || {
-                identity::reachable(spec, staying)
-            })?;
-            all.extend(keep.map(Action::KeepDirectory));
-        }
-        all.push(action);
-    }
-    Ok(all)
+    directories: impl Iterator<Item = &'d PathBuf>,
+) -> Result<Vec<KeepDirectory>, FileError> {
+    let staying = || {
+        let others = spec
+            .all_but_workers()
+            .filter(|other| other.name != member.name && !leaving.contains(other));
+        identity::reachable(spec, others)
+    };
+    let node = spec.node(member);
+    directories
+        .filter_map(|directory| plan_copy(&node, directory, staying).transpose())
+        .collect()
 }
 
 fn plan_copy(

@@ -1,6 +1,5 @@
 //! Workflows for certificates: issuing, checking, showing and revoking them.
 
-pub(crate) mod apiserver;
 pub(crate) mod chain;
 pub mod check;
 pub mod check_running;
@@ -17,6 +16,7 @@ pub(crate) mod paths;
 pub(crate) mod peer_ca;
 pub mod revoke;
 pub mod rotation_file;
+pub(crate) mod servers;
 pub mod show;
 pub mod sign;
 pub(crate) mod signer;

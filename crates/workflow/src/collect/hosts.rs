@@ -96,7 +96,8 @@ impl Collector<'_> {
         };
         let rows = inventory.apiserver_rows().iter();
         // With one apiserver nothing can be drained, so no worker needs a login.
-        let has_front_ends = rows.filter(|row| row.pod.known().is_some()).count() > 1;
+        let has_front_ends = rows.filter(|row| row.pod.known().is_some()).count() > 1
+            || self.sources.expects_masters;
         parallel_map(
             spec.members.iter().zip(&inventory.hosts),
             |(member, host)| {
@@ -321,7 +322,7 @@ fn add_front_end(spec: &Cluster, member: &MemberSpec, host: &mut HostFacts) {
         let node = spec.node(member);
         host.drains = Fact::read(drains(&node).map(Some));
         host.front_end = Fact::read(
-            frontend::files::installed(&node.host).map(|file| file.as_ref().map(servers)),
+            frontend::install::installed(&node.host).map(|file| file.as_ref().map(servers)),
         );
     }
 }

@@ -39,6 +39,8 @@ use etcdha_clients::apiserver::with_quick_reads;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::{Fact, Inventory, Part};
 use etcdha_model::etcd::ClusterError;
+use etcdha_planner::simulator::changes_members;
+use etcdha_steps::Step;
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 
@@ -90,6 +92,9 @@ pub struct Sources<'a> {
     pub program: Option<&'a str>,
     /// Whether to resolve names, and to time writes to etcd's disks.
     pub slow_probes: bool,
+    /// True if more masters are going to serve by the time that the facts are used. Their front ends then
+    /// matter although there is only one apiserver now.
+    pub expects_masters: bool,
 }
 
 impl<'a> Sources<'a> {
@@ -141,6 +146,7 @@ impl<'a> Sources<'a> {
             cluster_file: None,
             program: None,
             slow_probes: false,
+            expects_masters: false,
         }
     }
 }
@@ -311,4 +317,16 @@ fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {
     thread
         .join()
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+impl Purpose {
+    /// Returns the purpose for a phase that follows these steps. They may stop a second cluster, which
+    /// then is no reason to refuse it.
+    pub(crate) fn after(earlier: &[Step]) -> Self {
+        if changes_members(earlier) {
+            Self::Removal
+        } else {
+            Self::Change
+        }
+    }
 }

@@ -10,12 +10,12 @@ use etcdha_host::{stat, systemd};
 use etcdha_inventory::{Fact, Follower, Inventory, MANIFEST_DIR, Schedule};
 use etcdha_manifest::snapshot_job::status_file_in;
 use etcdha_model::ClientUrl;
+use etcdha_planner::commands::schedule::{
+    FOLLOWER, JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, follower_link, timer_link,
+};
 
 use crate::Cluster;
 use crate::snapshot::files::{FileSources, trust_in_use};
-use crate::snapshot::schedule::{
-    FOLLOWER, JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, follower_link, timer_link,
-};
 
 /// Returns true if a schedule is installed on the host.
 pub(crate) fn has_schedule(node: &Node) -> Result<bool, FileError> {

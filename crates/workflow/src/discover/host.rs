@@ -267,7 +267,7 @@ pub(super) fn read_with(
     }
     if let Some(facts) = &control_plane {
         add_control_plane(&mut reading, facts);
-        if let Some(frontend) = if_readable(frontend::files::installed(host))?.flatten() {
+        if let Some(frontend) = if_readable(frontend::install::installed(host))?.flatten() {
             reading.spec.adopt_frontend(&frontend);
         }
     }

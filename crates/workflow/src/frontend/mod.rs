@@ -1,10 +1,8 @@
 //! Workflows for the front end: on this node, on all nodes, and for other load balancers.
 
-pub mod files;
 pub mod install;
 pub mod lint;
 pub mod local;
 pub(crate) mod proxy;
 pub mod remote;
-mod selinux;
 pub mod write;

@@ -10,12 +10,12 @@ use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
 use etcdha_model::request::Query;
 use etcdha_model::{MemberSpec, RefusalId, advice, file_bytes};
-use etcdha_steps::{Action, FileExpectation, Plan, Step, Target, WriteFile};
-
-use super::files::{
+use etcdha_planner::commands::frontend::files::{
     CONFIG_DIR, FrontendKind, HOSTS, NodeFile, NodeRequest, ProxyKind, ProxyRequest, files, hosts,
     name_conflict, names, port_differs, proxy_files, resolves_to_self,
 };
+use etcdha_steps::{Action, FileExpectation, Plan, Step, Target, WriteFile};
+
 use crate::hosts::identity;
 use crate::{Cluster, Refusal};
 
@@ -82,7 +82,9 @@ pub fn rendered(request: &WriteRequest<'_>) -> Result<Vec<NodeFile>, WriteError>
                 spec,
                 member,
                 kind,
-                image: request.image.unwrap_or(super::files::IMAGE),
+                image: request
+                    .image
+                    .unwrap_or(etcdha_planner::commands::frontend::files::IMAGE),
                 binary: request.binary,
                 ca: &ca,
                 has_client: has(request, &Path::new(CONFIG_DIR).join("client.crt"))?,
@@ -129,7 +131,7 @@ fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteEr
     let (spec, member) = (request.spec, request.member);
     let apiserver = Path::new(MANIFEST_DIR).join("kube-apiserver.yaml");
     // The first master runs `kubeadm init` only while no other serves. After a reset it joins.
-    let mut is_first = super::files::is_first_master(spec, member);
+    let mut is_first = etcdha_planner::commands::frontend::files::is_first_master(spec, member);
     for other in identity::reachable(spec, spec.control_planes().filter(|_| is_first)) {
         is_first &= !stat::is_file(other.path(&apiserver))?;
     }

@@ -1,4 +1,7 @@
 //! A cluster file together with the hosts that it names.
+//!
+//! A host is logged in to on first use. The hosts of etcd and of the control plane are connected at
+//! the start, because they carry the locks, the receipts and the tunnels.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};

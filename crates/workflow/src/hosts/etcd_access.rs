@@ -4,7 +4,6 @@
 //! Invariant: a named file that can't be read is an error; a missing file on the search path is
 //! skipped.
 
-use etcdha_pki::inspect::{self, key_matches};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,16 +13,13 @@ use etcdha_host::HostPath;
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, Scheme};
-use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths};
-use etcdha_planner::member_files::{ca_in, pair_in};
+use etcdha_pki::inspect::{self, key_matches};
+use etcdha_pki::{PairPaths, ca_paths, leaf_paths};
+use etcdha_planner::member_files::{CLIENT_KINDS, ca_in, pair_in};
 
 use super::files_in_use::with_files_in_use;
 use super::identity;
 use crate::Cluster;
-
-/// The client pair, then the server pair as a last resort: it is also a client certificate.
-pub(crate) const CLIENT_KINDS: [CertificateKind; 2] =
-    [CertificateKind::HealthcheckClient, CertificateKind::Server];
 
 /// The operator's etcd connection options; empty and absent fields are looked up.
 #[derive(Clone, Debug)]

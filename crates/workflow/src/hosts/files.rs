@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
 use etcdha_manifest::kubeadm::{KubeconfigServerError, server_of};
-use etcdha_model::{Endpoint, Sha256, hex};
-use etcdha_steps::{Action, RemoveFile, Target};
+use etcdha_model::Endpoint;
+use etcdha_steps::{Action, Target};
 use zeroize::Zeroizing;
+
+use super::services::read_file;
 
 /// The reason for not editing a non-UTF-8 manifest, which the kubelet may still accept.
 pub(crate) const NOT_UTF8: &str = "it is not UTF-8; save it so, and it can be edited";
@@ -53,15 +55,7 @@ pub(crate) fn environment_of(
 
 /// Returns the step that removes a file of a node and keeps a backup; `None` if there is no such file.
 pub(crate) fn removal(node: &Node, path: &Path) -> Result<Option<Action>, FileError> {
-    let found = node.read(path)?.map(Zeroizing::new).zip(node.mode(path)?);
-    Ok(found.map(|(bytes, mode)| {
-        Action::RemoveFile(RemoveFile {
-            what: path.display().to_string(),
-            path: path.to_owned(),
-            mode,
-            sha256: hex(&Sha256::digest(&bytes)),
-        })
-    }))
+    Ok(read_file(node, path)?.map(|file| file.removal(path)))
 }
 
 /// For files that may be left out if they can't be read. A lost connection stays an error, because

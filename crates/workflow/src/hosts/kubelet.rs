@@ -1,4 +1,7 @@
 //! Reads what a node's kubelet runs with, and which Node it is.
+//!
+//! A host's Node is the one that its kubelet's certificate names. That need not be the host's name in
+//! the cluster file.
 
 use std::path::Path;
 

@@ -3,6 +3,7 @@
 
 pub mod ca_location;
 pub(crate) mod cluster;
+pub(crate) mod components;
 pub mod encryption;
 pub mod etcd_access;
 pub(crate) mod etcd_service;
@@ -15,4 +16,5 @@ pub(crate) mod installed;
 pub(crate) mod kubelet;
 pub(crate) mod pod_files;
 pub mod program;
+pub(crate) mod services;
 pub(crate) mod shared_address;

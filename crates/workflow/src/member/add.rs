@@ -5,7 +5,6 @@ use std::path::Path;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::wait_until_published;
 use etcdha_host::node::Node;
-use etcdha_inventory::joining::CaFileState;
 use etcdha_inventory::{Fact, Inventory, Part};
 use etcdha_manifest::bootstrap::Bootstrap;
 use etcdha_model::ClientUrl;
@@ -13,10 +12,10 @@ use etcdha_model::etcd::{ClusterView, Quorum};
 use etcdha_pki::CertificateAuthority;
 use etcdha_planner::commands::add;
 use etcdha_planner::guards::known::require_cluster;
-use etcdha_steps::{Action, ClusterRecord, Plan, Receipt, WaitPublished};
+use etcdha_planner::simulator::{predict, serving_endpoints};
+use etcdha_steps::{Action, ClusterRecord, Plan, Receipt, Step, WaitPublished};
 
-use super::expected::Expected;
-use crate::collect::{Sources, add_surroundings, collect, joining};
+use crate::collect::{Purpose, Sources, add_surroundings, collect, joining};
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
 use crate::request::MemberAddRequest;
@@ -34,37 +33,30 @@ pub struct AddObservation {
     pub access: ClusterAccess,
 }
 
-/// Collects all facts that `member add` needs, as they will be after the `expected` changes.
+/// Collects all facts that `member add` needs, as they will be after the `earlier` steps.
 ///
 /// # Errors
 /// No member responds, a host is not the intended one, or its files can't be read.
 pub(crate) async fn observe(
     request: &MemberAddRequest,
     access: &ClusterAccess,
-    expected: &Expected,
+    earlier: &[Step],
 ) -> Result<AddObservation, ObserveError> {
     let spec = &request.spec;
     await_interrupted_restart(request, access).await;
-    let sources = Sources::for_change(expected.purpose(), request, access);
+    let sources = Sources {
+        expects_masters: request.existing.in_apply.is_some(),
+        ..Sources::for_change(Purpose::after(earlier), request, access)
+    };
     let mut found = collect(sources, &[&add::NEEDS[..], &[Part::Runs]].concat()).with_etcd()?;
-    let predicted = expected.predict(found.clone());
+    let predicted = predict(found.clone(), earlier);
     let view = require_cluster(&predicted)?.1.clone();
     if view.foreign().next().is_some() {
         return Err(view.several_clusters(&access.endpoints).into());
     }
-    let mut access = access.with_endpoints(expected.live_endpoints(spec, &view));
-    let (mut joining, authority) =
+    let mut access = access.with_endpoints(serving_endpoints(earlier, spec, &view));
+    let (joining, authority) =
         Box::pin(joining::observe(request, &predicted, &view, &mut access)).await?;
-    if let Some(nodes) = &expected.nodes_to_join {
-        for host in &mut joining.hosts {
-            host.is_kubelet_down &= !nodes.contains(&host.name);
-            // An earlier phase copies the files that all masters share. Other hosts have none.
-            let is_master = spec.control_planes().any(|it| it.name == host.name);
-            if is_master && host.ca_file == CaFileState::Missing {
-                host.ca_file = CaFileState::Trusted;
-            }
-        }
-    }
     found.joining = Fact::Known(joining);
     // This takes a login to every node, which no other addition needs.
     if add::may_restart_a_pod(request, &predicted)
@@ -77,7 +69,7 @@ pub(crate) async fn observe(
         .endpoints
         .extend(joining.map(|member| spec.client_url(member)));
     Ok(AddObservation {
-        inventory: expected.predict(found),
+        inventory: predict(found, earlier),
         view,
         authority,
         access,

@@ -2,7 +2,6 @@
 
 pub mod add;
 mod declare;
-pub(crate) mod expected;
 pub mod phases;
 mod remove;
 pub mod repoint;

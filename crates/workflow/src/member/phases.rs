@@ -10,11 +10,11 @@ use etcdha_model::etcd::ClusterView;
 use etcdha_model::{MemberSpec, counted};
 use etcdha_planner::commands::add::two_voters_note;
 use etcdha_planner::commands::remove::RemoveSummary;
+use etcdha_planner::simulator::{changes_members, promoted, retired};
 use etcdha_planner::{Request, commands};
 use etcdha_steps::{Action, Plan, Step};
 
 use super::add::{self, AddSummary};
-use super::expected::Expected;
 use super::{declare, remove, repoint};
 use crate::new_host::EtcdProgram;
 use crate::node::check::NodeCheckError;
@@ -60,11 +60,11 @@ pub type PhaseResult = phases::PhaseResult<Summary>;
 
 /// A phase that can be planned before the additions and removals that precede it have happened.
 pub trait Predicted: phases::Phase<Shared = ClusterAccess, Summary = Summary> {
-    /// Observes and plans. `expected` is what earlier phases will change, and gets this one's share.
+    /// Observes and plans. The facts get the effect of the `earlier` steps, which have not run yet.
     fn predict(
         &self,
         access: &ClusterAccess,
-        expected: &mut Expected,
+        earlier: &[Step],
     ) -> impl Future<Output = Result<PlannedPhase<Summary>, ObserveError>>;
 
     /// Returns true if its notes are shown although it has no steps.
@@ -89,7 +89,7 @@ impl phases::Phase for Phase {
         &self,
         access: &ClusterAccess,
     ) -> Result<PlannedPhase<Summary>, ObserveError> {
-        self.predict(access, &mut Expected::default()).await
+        self.predict(access, &[]).await
     }
 }
 
@@ -101,7 +101,7 @@ impl Predicted for Phase {
     async fn predict(
         &self,
         access: &ClusterAccess,
-        expected: &mut Expected,
+        earlier: &[Step],
     ) -> Result<PlannedPhase<Summary>, ObserveError> {
         let (spec, plan, summary, access, authority) = match self {
             Self::Declare(spec, path, members) => {
@@ -109,20 +109,15 @@ impl Predicted for Phase {
                 (&**spec, plan, Summary::Apply, access.clone(), None)
             }
             Self::Add(request) => {
-                let found = Box::pin(add::observe(request, access, expected)).await?;
-                let mut planning = request.planning();
-                if let Some(apply) = &mut planning.existing.in_apply {
-                    apply.is_prediction = expected.nodes_to_join.is_some();
-                }
-                let mut plan = commands::add::plan(&planning, &found.inventory)?;
-                expected.steps.extend(plan.steps.iter().cloned());
+                let found = Box::pin(add::observe(request, access, earlier)).await?;
+                let mut plan = commands::add::plan(&request.planning(), &found.inventory)?;
                 plan.title = Some(title_of_addition(&plan));
                 let summary = Summary::Add(AddSummary::of(request, &found.view, &plan));
                 (&request.spec, plan, summary, found.access, found.authority)
             }
             Self::Remove(request) | Self::Clean(request) => {
                 let (inventory, access) =
-                    Box::pin(remove::observe(request, access, expected)).await?;
+                    Box::pin(remove::observe(request, access, earlier)).await?;
                 let (kind, summarize): (fn(_) -> _, fn(_) -> _) = match self {
                     Self::Clean(_) => (Request::Clean, Summary::Clean),
                     _ => (Request::Remove, Summary::Remove),
@@ -132,12 +127,11 @@ impl Predicted for Phase {
                     &request.options(),
                     &inventory,
                 )?;
-                expected.steps.extend(plan.steps.iter().cloned());
                 let summary = RemoveSummary::of(&request.planning(), &inventory, &plan)?;
                 (&request.spec, plan, summarize(summary), access, None)
             }
             Self::Unprepare(spec, prepared) => {
-                let (plan, failed) = clean::observe_and_plan(spec, prepared, &expected.retired())?;
+                let (plan, failed) = clean::observe_and_plan(spec, prepared, &retired(earlier))?;
                 (
                     &**spec,
                     plan,
@@ -147,7 +141,7 @@ impl Predicted for Phase {
                 )
             }
             Self::UseAllMembers(request) => {
-                let plan = repoint::plan_incomplete(request, access, &expected.joining()).await?;
+                let plan = repoint::plan_incomplete(request, access, &promoted(earlier)).await?;
                 (&request.spec, plan, Summary::Apply, access.clone(), None)
             }
         };
@@ -181,7 +175,7 @@ impl MemberChange {
         targets: Vec<String>,
         access: &ClusterAccess,
     ) -> Result<Self, ObserveError> {
-        Self::plan_from(Expected::default(), command, phases, targets, access).await
+        Self::plan_in_order(command, phases, targets, access).await
     }
 
     /// Plans `member add`. `undeclared` is the cluster file, with the members that it has yet to get.
@@ -219,22 +213,22 @@ impl MemberChange {
 }
 
 impl<P: Predicted> MemberChange<P> {
-    /// As [`MemberChange::plan`], with facts that were observed already.
-    pub(crate) async fn plan_from(
-        mut expected: Expected,
+    /// As [`MemberChange::plan`], for any kind of phase.
+    pub(crate) async fn plan_in_order(
         command: &str,
         phases: Vec<P>,
         targets: Vec<String>,
         access: &ClusterAccess,
     ) -> Result<Self, ObserveError> {
         let mut planned = Vec::new();
+        let mut earlier = Vec::new();
         for phase in phases {
-            let is_prediction = expected.changes_members();
-            let mut next = Box::pin(phase.predict(access, &mut expected)).await?;
-            if is_prediction {
+            let mut next = Box::pin(phase.predict(access, &earlier)).await?;
+            if changes_members(&earlier) {
                 // Its checks have passed on members that don't exist yet, or still do.
                 next.plan.checked.clear();
             }
+            earlier.extend(next.plan.steps.iter().cloned());
             planned.push((phase, next));
         }
         let plans = planned.iter().map(|(phase, next)| (phase, &next.plan));

@@ -12,8 +12,9 @@ use etcdha_planner::commands::{replace, size};
 use etcdha_planner::examine::second_cluster::explain;
 use etcdha_planner::guards::known::require_cluster;
 use etcdha_planner::request::{RepointRequest, ServerSelection};
+use etcdha_planner::simulator::{predict, promoted, serving_endpoints};
+use etcdha_steps::Step;
 
-use super::expected::Expected;
 use crate::apiserver::nodes::apiservers_using;
 use crate::collect::repointing::{self, unverified_first};
 use crate::collect::{Purpose, Sources, collect};
@@ -28,12 +29,15 @@ use crate::{Cluster, ObserveError};
 pub(crate) async fn observe(
     request: &MemberRemoveRequest,
     access: &ClusterAccess,
-    expected: &Expected,
+    earlier: &[Step],
 ) -> Result<(Inventory, ClusterAccess), ObserveError> {
-    let mut inventory = expected.predict(collect_for_removal(request, access, &remove::NEEDS)?);
+    let mut inventory = predict(
+        collect_for_removal(request, access, &remove::NEEDS)?,
+        earlier,
+    );
     let leaving = Leaving::find(request, &inventory)?;
     let (_, view) = require_cluster(&inventory)?;
-    let mut staying = expected.live_endpoints(&request.spec, view);
+    let mut staying = serving_endpoints(earlier, &request.spec, view);
     staying.retain(|url| {
         let mut with_process = leaving.listed.iter().filter(|member| !member.is_leftover());
         with_process.all(|member| !member.info.client_urls.contains(url))
@@ -41,7 +45,7 @@ pub(crate) async fn observe(
     let access = access.with_endpoints(staying);
     let mut repointing = None;
     if !request.keep_apiservers && !access.endpoints.is_empty() {
-        repointing = Box::pin(apiservers(request, &leaving, &access, expected)).await?;
+        repointing = Box::pin(apiservers(request, &leaving, &access, earlier)).await?;
     }
     if let Some((facts, runs)) = repointing.as_mut().zip(inventory.runs.known()) {
         adjust_for_second_cluster(request, view, &runs.removals, facts)?;
@@ -84,7 +88,7 @@ async fn apiservers(
     request: &MemberRemoveRequest,
     leaving: &Leaving,
     access: &ClusterAccess,
-    expected: &Expected,
+    earlier: &[Step],
 ) -> Result<Option<Repointing>, ObserveError> {
     let names = apiservers_using(&request.spec, &leaving.client_urls)?;
     let commands = [remove::COMMAND, replace::COMMAND, size::SHRINK];
@@ -94,7 +98,7 @@ async fn apiservers(
     }
     let mut repoint = request.with(RepointRequest {
         names,
-        joining: expected.joining(),
+        joining: promoted(earlier),
         ..RepointRequest::new(ServerSelection::of(request.spec.topology))
     });
     repoint.spec = without(&request.spec, leaving.node.as_ref());

@@ -11,7 +11,6 @@ use etcdha_steps::Plan;
 use jiff::Timestamp;
 
 use super::add::{self, AddObservation};
-use super::expected::Expected;
 use crate::ObserveError;
 use crate::apiserver::nodes::apiservers_where;
 use crate::collect::next_start::observe_next_starts;
@@ -42,7 +41,7 @@ pub async fn observe_move(
     apiservers: &ApiserverRequest,
     access: &ClusterAccess,
 ) -> Result<AddObservation, ObserveError> {
-    let mut found = Box::pin(add::observe(members, access, &Expected::default())).await?;
+    let mut found = Box::pin(add::observe(members, access, &[])).await?;
     found.inventory.repointing = observe(apiservers, access).await?.repointing;
     Ok(found)
 }

@@ -13,7 +13,7 @@ use etcdha_model::host::{Finding, Rule};
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity};
 
-use super::cgroups;
+use super::{cgroups, swap};
 use crate::hosts::files::if_readable;
 use crate::hosts::identity;
 use crate::{Cluster, ObserveError, Refusal};
@@ -246,6 +246,7 @@ pub(crate) fn observe_hosts(
     let hosts = observations.checked.iter_mut();
     let cgroups = hosts.filter_map(|host| host.facts.cgroups.as_mut());
     cgroups::expect_cluster_config(spec, cgroups)?;
+    swap::expect_cluster_policy(spec, &mut observations.checked)?;
     Ok(observations)
 }
 

@@ -7,12 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE, swap_drop_ins};
+use etcdha_host::node::check::swap_drop_ins;
 use etcdha_host::{files, parallel_map, stat, sysctl};
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
-use etcdha_model::host::KernelChange;
+use etcdha_model::host::{KernelChange, MODULES_FILE, SETTINGS_FILE};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted, file_text};
+use etcdha_planner::commands::frontend::files::{HOSTS, config_path};
+use etcdha_planner::commands::node_prepare::{
+    self, DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave,
+};
 use etcdha_planner::member_files::etcd_manifest;
 use etcdha_steps::{
     Action, ChangeKernel, CleanFrontend, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt,
@@ -20,13 +24,11 @@ use etcdha_steps::{
 };
 
 use super::check::NodeCheckError;
-use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
-use crate::frontend::files::{HOSTS, config_path};
 use crate::hosts::identity;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
 use crate::receipts::{APPLY, RESET};
-use crate::{Cluster, ObserveError, Refusal, node};
+use crate::{Cluster, ObserveError, Refusal};
 
 const COMMAND: &str = "node clean";
 
@@ -76,7 +78,7 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
 /// True for a step that makes a host ready to join: of `node prepare`, or of its front end.
 fn prepares(command: &str, action: &Action) -> bool {
     match (command, action) {
-        (node::prepare::COMMAND, _) | (APPLY, Action::ChangeKernel(_)) => true,
+        (node_prepare::COMMAND, _) | (APPLY, Action::ChangeKernel(_)) => true,
         (APPLY | "frontend install", Action::WriteFile(file)) if file.path == config_path() => true,
         (APPLY, Action::WriteFile(file)) => {
             file.contents.starts_with(FILE_HEADER)
@@ -281,11 +283,11 @@ fn revert_file(path: &str, mode: u32, found: &[u8]) -> Result<Option<Action>, Ho
 
 #[cfg(test)]
 mod tests {
+    use etcdha_examples::unprepared_host;
     use etcdha_steps::StepState;
     use jiff::Timestamp;
 
     use super::*;
-    use crate::node::prepare::tests::{fresh, render, spec};
 
     fn applied(plan: &Plan) -> Receipt {
         let mut receipt = Receipt::new(plan.clone(), vec![], "/".into(), Timestamp::UNIX_EPOCH);
@@ -295,9 +297,21 @@ mod tests {
         receipt
     }
 
+    fn spec() -> ClusterSpec {
+        etcdha_examples::spec_of(2)
+    }
+
+    fn render(plan: &Plan) -> String {
+        let lines = plan.steps.iter().map(|step| match &step.action {
+            Action::WriteFile(file) => format!("{}\n{}", file.path.display(), file.contents),
+            other => format!("{other}\n"),
+        });
+        lines.collect()
+    }
+
     #[test]
     fn a_preparation_is_fully_reverted_and_later_lines_stay() {
-        let preparation = node::prepare::plan(&spec(), &[fresh()]).unwrap();
+        let preparation = node_prepare::plan(&spec(), &[unprepared_host()]).unwrap();
         let mut prepared = Prepared::new();
         // Twice, as after a killed run.
         apply_receipt(&mut prepared, &applied(&preparation));

@@ -6,3 +6,4 @@ pub mod clean;
 pub mod prepare;
 pub mod serve;
 pub mod sudo;
+mod swap;

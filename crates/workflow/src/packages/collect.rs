@@ -17,12 +17,13 @@ use etcdha_host::bulk::{Download, PART_BYTES};
 use etcdha_host::containerd::{self, Exported};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::{Host, HostPath, kubeadm, program, stat, systemd};
+use etcdha_inventory::node_setup::{KUBELET_UNIT, RUNTIME_UNIT};
 use etcdha_model::host::HOST_STATE;
 use etcdha_model::{KubernetesVersion, RefusalId};
 
 use super::observe::architecture_of;
 use super::open::refusal;
-use super::{KUBELET_UNIT, Packages, RUNTIME_UNIT, Reporting, failed, spool};
+use super::{Packages, Reporting, failed, spool};
 use crate::{ObserveError, Refusal};
 
 /// The programs that are taken if the host has them.

@@ -1,19 +1,19 @@
 //! Packages bring programs, units and container images to hosts without a network.
 //!
-//! [`open()`] verifies a source, [`observe()`] and [`plan()`] find what hosts lack, and the steps
+//! [`open()`] verifies a source, [`observe()`] finds what hosts have of it, and the steps
 //! read from [`Packages::contents`]. `bundle packages` uses [`collect()`] and [`store()`].
 //!
 //! Invariant: every byte is verified before the first change, and again on each host. A kubelet or
 //! a container runtime that is in use is never replaced.
+//!
+//! A source is verified and decompressed once, into a temporary file without a name. Steps name its
+//! entries by their digests.
 
 mod collect;
 mod directory;
 mod observe;
 mod open;
-mod plan;
 mod store;
-#[cfg(test)]
-mod tests;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -27,14 +27,10 @@ use etcdha_formats::packages::{Contents, Entry};
 use etcdha_host::files::FileError;
 use etcdha_host::{interrupt, scratch};
 use etcdha_model::KubernetesVersion;
-pub use observe::{ObservedHost, observe};
+use etcdha_planner::commands::node_prepare::packages::has_runtime;
+pub use observe::observe;
 pub use open::{Source, open};
-pub(crate) use plan::ensure_images;
-pub use plan::plan;
 pub use store::{ensure_absent, store};
-
-const KUBELET_UNIT: &str = "kubelet.service";
-const RUNTIME_UNIT: &str = "containerd.service";
 
 /// Verified packages. Their temporary files have no names, and go with the last clone.
 #[derive(Clone, Debug)]
@@ -56,7 +52,7 @@ impl Packages {
 
     /// True if they bring containerd.
     pub fn has_runtime(&self) -> bool {
-        self.index.file("containerd").is_some()
+        has_runtime(&self.index)
     }
 
     /// The complete names of their images.

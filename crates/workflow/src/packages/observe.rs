@@ -7,54 +7,19 @@ use etcdha_formats::packages::{ELF_HEADER_BYTES, Index, PackageFile, architectur
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{Host, containerd, kubeadm, parallel_map, program, stat, systemd};
-use etcdha_model::{MemberSpec, NodeName, RefusalId};
+use etcdha_inventory::node_setup::{
+    KUBELET_UNIT, PACKAGE_PLACES, PackageHost, RUNTIME_UNIT, Runtime,
+};
+use etcdha_model::{MemberSpec, RefusalId};
 use etcdha_steps::KUBELET_CONF;
 
-use super::{KUBELET_UNIT, Packages, RUNTIME_UNIT};
+use super::Packages;
 use crate::hosts::identity;
 use crate::node::check::host_roles;
 use crate::{Cluster, ObserveError, Refusal};
 
-/// Where most files go, and where containerd keeps images.
-pub(super) const PLACES: [&str; 2] = ["/usr", "/var/lib/containerd"];
-
 /// A kubelet without a configuration is started again and again, and exits sooner than this.
 const KUBELET_SECONDS: u64 = 10;
-
-/// The facts about a host.
-#[derive(Clone, Debug)]
-pub struct ObservedHost {
-    pub name: NodeName,
-    /// True if it has joined a cluster, or its kubelet runs. Then it keeps its kubelet and kubeadm.
-    pub is_in_use: bool,
-    pub(super) architecture: &'static str,
-    /// The SHA-256 and the permission bits of what is at the packages' paths.
-    pub(super) files: BTreeMap<PathBuf, (String, u32)>,
-    /// Other programs that would be run in the place of the packages' own.
-    pub(super) shadowing: Vec<PathBuf>,
-    /// The directories of the packages' files that are on read-only file systems.
-    pub(super) read_only: Vec<PathBuf>,
-    pub(super) runtime: Runtime,
-    /// The `UnitFileState` of the units that exist, such as `enabled`.
-    pub(super) units: BTreeMap<&'static str, String>,
-    /// Free bytes at each of [`PLACES`].
-    pub(super) free: [u64; 2],
-    /// True if these are on one file system.
-    pub(super) shares_space: bool,
-}
-
-/// A host's container runtime.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Runtime {
-    /// None runs, and containerd is not installed.
-    Missing,
-    /// containerd is installed, and none runs.
-    Stopped,
-    /// containerd runs, with these images.
-    Running(BTreeSet<String>),
-    /// One runs that `ctr` can't import into.
-    Other(&'static str),
-}
 
 /// Observes those of the members that run pods, in parallel.
 ///
@@ -64,7 +29,7 @@ pub fn observe<'m>(
     packages: &Packages,
     spec: &Cluster,
     members: impl IntoIterator<Item = &'m MemberSpec>,
-) -> Result<Vec<ObservedHost>, ObserveError> {
+) -> Result<Vec<PackageHost>, ObserveError> {
     let members = members.into_iter().filter(|it| host_roles(spec, it).pods);
     let members: Vec<_> = members.collect();
     identity::ensure(spec, members.iter().copied())?;
@@ -72,7 +37,7 @@ pub fn observe<'m>(
     observed.into_iter().collect()
 }
 
-fn observe_host(index: &Index, node: &Node) -> Result<ObservedHost, ObserveError> {
+fn observe_host(index: &Index, node: &Node) -> Result<PackageHost, ObserveError> {
     let (name, host) = (&node.name, &node.host);
     if !host.can_run() {
         let what = format!("{name}: only its files are available here, so nothing can be started");
@@ -101,8 +66,8 @@ fn observe_host(index: &Index, node: &Node) -> Result<ObservedHost, ObserveError
     let ages = node.processes("kubelet")?.into_iter();
     let age = ages.filter_map(|process| process.age_seconds).max();
     let device = |path| Ok::<_, FileError>(stat::at(node.path(path))?.map(|it| it.device));
-    let [programs, images] = PLACES.map(|path| node.free_bytes(Path::new(path)));
-    Ok(ObservedHost {
+    let [programs, images] = PACKAGE_PLACES.map(|path| node.free_bytes(Path::new(path)));
+    Ok(PackageHost {
         name: name.clone(),
         is_in_use: stat::exists(node.path(KUBELET_CONF))? || age > Some(KUBELET_SECONDS),
         architecture: architecture_of(host)?,
@@ -112,7 +77,8 @@ fn observe_host(index: &Index, node: &Node) -> Result<ObservedHost, ObserveError
         runtime: runtime(node)?,
         units,
         free: [programs?, images?],
-        shares_space: device(PLACES[0])? == device(PLACES[1])?.or(device("/var/lib")?),
+        shares_space: device(PACKAGE_PLACES[0])?
+            == device(PACKAGE_PLACES[1])?.or(device("/var/lib")?),
     })
 }
 

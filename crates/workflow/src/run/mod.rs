@@ -2,6 +2,14 @@
 //!
 //! A command observes and plans without a lock, so that an unanswered prompt blocks nobody. Once it
 //! has the lock, its plan is refused if another run has written a receipt in the meantime.
+//!
+//! A lock that another run holds is reported before the plan. If a run has lost its connection and
+//! another one has held the lock meanwhile, it neither goes on nor rolls back. A resumed command must
+//! plan for the cluster of its receipt.
+//!
+//! The receipt holds the request: the command, the members that it was resolved to, and its options
+//! by name, whether a flag or a variable set them. The command line in a receipt of 0.1.0 is parsed
+//! into such a request.
 
 mod active;
 mod baseline;

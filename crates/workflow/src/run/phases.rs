@@ -3,6 +3,10 @@
 //! All phases are planned before the first change, so that a refusal of any of them changes nothing.
 //! For a later phase that plan is a prediction. When its turn comes, it is observed and planned again,
 //! under the same lock and in the same receipt.
+//!
+//! The new steps replace the predicted ones in the receipt. A phase is not planned again as long as
+//! the run has changed nothing. A warning that only the new plan has is printed before its phase
+//! begins, so that a later failure can't hide it. A rollback stays within its phase.
 
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess};
 use etcdha_engine::{Context, Events};

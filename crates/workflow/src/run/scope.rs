@@ -1,4 +1,7 @@
 //! The scope of a run: the locks that it takes, and the cluster that its receipt names.
+//!
+//! A run locks the address of every member, because a cluster's ID changes with a restore and its
+//! name is arbitrary. The kernel releases the locks when their holder dies.
 
 use std::collections::BTreeSet;
 

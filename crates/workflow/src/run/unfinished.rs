@@ -1,4 +1,8 @@
 //! Finds the run that has left a cluster between two states, whoever started it and from where.
+//!
+//! Receipts are copied to all connected hosts. The latest one with an effect on the hosts decides, in
+//! its highest revision. If it has no result or is partly applied, only the same command may change
+//! the cluster, or one that leads out of that state, such as `etcd downgrade` after `etcd upgrade`.
 
 use std::collections::BTreeMap;
 use std::fmt;

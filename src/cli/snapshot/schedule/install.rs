@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use etcdha_engine::Context;
+use etcdha_inventory::node_setup::BackupJobs;
 use etcdha_model::request::{SetupRequest, SnapshotRequest};
 use etcdha_model::{NodeName, SnapshotLocation, parse_duration};
+use etcdha_planner::commands::schedule::{
+    ENVIRONMENT_FILE, InstallRequest, JobFile, METRICS_LISTEN, ScheduleError, ScheduleRequest,
+    next_commands, plan, plan_leftovers, rendered, with_state,
+};
 use etcdha_steps::Plan;
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::hosts::files::operator_node;
-use etcdha_workflow::snapshot::schedule::{
-    ENVIRONMENT_FILE, InstallRequest, JobFile, METRICS_LISTEN, ScheduleError, ScheduleRequest,
-    next_commands, observe_all, plan, plan_leftovers, rendered,
-};
+use etcdha_workflow::snapshot::schedule::{add_leftovers, observe_members, observe_this_machine};
 
 use super::hosts::{self, Members};
 use super::job::JobOptions;
@@ -330,22 +332,29 @@ fn absolute(path: &Path) -> Result<PathBuf, CliError> {
 
 fn schedule_error(error: ScheduleError) -> CliError {
     match error {
-        ScheduleError::File(error) => CliError::from(error),
         ScheduleError::Refused(refusal) => CliError::refusal(refusal),
         ScheduleError::Invalid(why) => CliError::usage(why),
     }
 }
 
+/// Reads the hosts, and returns what each of them gets.
 fn requests(
     schedule: &ScheduleRequest,
     members: Option<&Members>,
-) -> Result<Vec<InstallRequest>, ScheduleError> {
-    match members {
+    only_printed: bool,
+) -> Result<(Vec<InstallRequest>, BackupJobs), CliError> {
+    let (requests, jobs) = match members {
         Some(Members { spec, file, chosen }) => {
-            schedule.for_members(spec, file, &Vec::from_iter(chosen), &[])
+            let chosen = Vec::from_iter(chosen);
+            let jobs = observe_members(schedule, spec, file, &chosen)?;
+            (schedule.for_members(spec, &chosen, &jobs), jobs)
         }
-        None => Ok(vec![schedule.for_this_machine()?]),
-    }
+        None => {
+            let jobs = observe_this_machine(schedule, only_printed)?;
+            (schedule.for_this_machine(&jobs), jobs)
+        }
+    };
+    Ok((requests.map_err(schedule_error)?, jobs))
 }
 
 fn print(requests: &[InstallRequest], output: &Output) -> Outcome {
@@ -357,12 +366,14 @@ fn print(requests: &[InstallRequest], output: &Output) -> Outcome {
 }
 
 /// Takes the declared schedule from the hosts that should no longer have it.
-fn add_leftovers(
+fn remove_leftovers(
     Members { spec, .. }: &Members,
+    jobs: &mut BackupJobs,
     plan: &mut Plan,
     context: &mut Context,
 ) -> Result<(), CliError> {
-    let steps = plan_leftovers(spec, &Vec::from_iter(&spec.absent))?;
+    add_leftovers(jobs, spec, &Vec::from_iter(&spec.absent))?;
+    let steps = plan_leftovers(spec, jobs);
     let nodes = spec.members.iter().chain(&spec.absent);
     let nodes = nodes.filter(|it| steps.iter().any(|step| step.on == (&it.name).into()));
     context.nodes.extend(spec.nodes(nodes));
@@ -380,16 +391,19 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     } else {
         hosts::choose(&args.nodes, schedule.is_declared, session)?
     };
-    let requests = requests(&schedule, members.as_ref()).map_err(schedule_error)?;
+    let (requests, mut jobs) = requests(&schedule, members.as_ref(), args.prints())?;
     if args.prints() {
         return print(&requests, output);
     }
     let mut context = Context {
-        nodes: requests.iter().map(|it| it.node.clone()).collect(),
+        nodes: members.as_ref().map_or_else(
+            || vec![operator_node()],
+            |members| members.spec.nodes(&members.chosen),
+        ),
         hosts: session.hosts(),
         ..Context::default()
     };
-    let hosts = observe_all(requests).map_err(schedule_error)?;
+    let hosts = with_state(requests, &jobs).map_err(schedule_error)?;
     let mut plan = plan(&hosts, args.wait).map_err(CliError::refusal)?;
     if !plan.is_empty() {
         if members.is_none() && !only_writes {
@@ -402,7 +416,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
         .as_ref()
         .filter(|_| schedule.is_declared && args.nodes.is_empty())
     {
-        add_leftovers(members, &mut plan, &mut context)?;
+        remove_leftovers(members, &mut jobs, &mut plan, &mut context)?;
     }
     let scope = members.map(|members| Scope::cluster(&members.spec));
     let change = Change {

@@ -9,21 +9,20 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::S3Access;
 use etcdha_formats::snapshot::schedule::Cadence;
 use etcdha_model::{SnapshotLocation, TimeOfDay, parse_duration};
+use etcdha_planner::commands::schedule::{JobAccess, JobSettings, default_jitter};
 use etcdha_workflow::snapshot::files::FileSources;
 use etcdha_workflow::snapshot::save::SaveRequest;
-use etcdha_workflow::snapshot::schedule::{JobAccess, JobSettings, default_jitter};
 use jiff::Timestamp;
 
 use crate::cli::args::EtcdArgs;
 use crate::cli::change::StateArgs;
-use crate::cli::cluster_source;
 use crate::cli::error::CliError;
-use crate::cli::etcd;
 use crate::cli::session::Session;
 use crate::cli::snapshot::pack_args::PackArgs;
 use crate::cli::snapshot::prune::KeepArgs;
 use crate::cli::snapshot::save::file_sources;
 use crate::cli::snapshot::store_args::{StoreArgs, location_parser};
+use crate::cli::{cluster_source, etcd};
 
 /// The arguments of a job that runs.
 #[derive(Args, Clone, Debug)]

@@ -6,11 +6,12 @@ use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
 use etcdha_model::request::{SnapshotRequest, WorkflowRequest};
 use etcdha_model::{MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination};
+use etcdha_planner::commands::schedule::{InstalledSchedule, plan_removal};
 use etcdha_steps::Target;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
-use etcdha_workflow::snapshot::schedule::{find_installed, plan_removal};
+use etcdha_workflow::snapshot::schedule::find_installed;
 
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
@@ -54,6 +55,7 @@ pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outc
     };
     let found = parallel_map(&nodes, find_installed).into_iter();
     let found = found.collect::<Result<Vec<_>, _>>()?;
+    let found = Vec::from_iter(found.iter().map(InstalledSchedule::from));
     let mut plan = plan_removal(&found).map_err(CliError::refusal)?;
     for name in plan.targets().iter().filter_map(Target::node) {
         let mut members = spec.iter().flat_map(|spec| &spec.members);

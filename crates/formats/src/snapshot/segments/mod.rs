@@ -2,6 +2,11 @@
 //! restorable, and building a snapshot from them.
 //!
 //! Invariant: segments are untrusted input. Reading one never panics, and its memory is bounded.
+//!
+//! `list` and `prune` have no key, so they rely on names. The builder relies on contents: it takes
+//! segments from any timeline of a period, and each must agree with what it has about the revision
+//! where they meet. It never returns less than it was asked for, but fails and names the revision
+//! that works.
 
 mod build;
 mod checkpoint;

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use etcdha_model::host::{Finding, Rule, SyncLatency};
+use etcdha_model::host::{Finding, Module, Rule, SwapPolicy, SyncLatency};
 use etcdha_model::request::{SetupRequest, WorkflowRequest};
 use etcdha_model::{NodeName, Severity};
 
 use super::cgroups::CgroupFacts;
 use super::facts::{NodeFacts, Roles, join_names};
-use super::kubelet::SwapPolicy;
 use crate::probe::{Clock, ConnectResult, ProbeReport};
 
 /// Everything that was observed on one host.
@@ -123,6 +122,10 @@ impl Findings<'_> {
         for module in &facts.modules {
             let name = module.name;
             match (module.is_loaded, module.is_persistent) {
+                (false, _) if !module.is_installed => {
+                    let what = format!("the kernel module {name} is not installed");
+                    self.warn(Rule::ModuleMissing, what, Module::HOW_TO_INSTALL.to_owned());
+                }
                 (false, _) => {
                     let what = format!("the kernel module {name} is not loaded");
                     self.warn(Rule::ModuleMissing, what, prepare_advice());
@@ -325,7 +328,8 @@ impl Findings<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::facts::{Module, Setting};
+    use etcdha_model::host::{Module, Setting};
+
     use super::*;
 
     fn name(number: u8) -> NodeName {
@@ -346,6 +350,7 @@ mod tests {
             facts: NodeFacts {
                 modules: vec![Module {
                     name: "overlay",
+                    is_installed: true,
                     is_loaded: true,
                     is_persistent: true,
                 }],

@@ -5,14 +5,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use etcdha_model::NodeName;
-use etcdha_model::host::DataDirState;
+use etcdha_model::host::{DataDirState, Module, SETTINGS_FILE, Setting, SwapPolicy, is_swap_line};
 use etcdha_model::systemd::variables;
 
 use super::cgroups::CgroupFacts;
-use super::kubelet::{self, SwapPolicy};
-use super::settings::{
-    CONFIG_ROOTS, is_swap_line, listening, persistent_modules, persistent_settings, sockets,
-};
+use super::kubelet;
+use super::settings::{CONFIG_ROOTS, listening, persistent_modules, persistent_settings, sockets};
 use super::swap::swap_units;
 use crate::files::{self, FileError};
 use crate::kernel::swaps;
@@ -30,31 +28,6 @@ pub struct Roles {
     pub ipvs: bool,
     /// Pods have IPv6 addresses.
     pub ipv6: bool,
-}
-
-/// A required kernel module.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Module {
-    pub name: &'static str,
-    /// True if it is loaded now.
-    pub is_loaded: bool,
-    /// True if it is loaded at boot.
-    pub is_persistent: bool,
-}
-
-/// A required kernel setting.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
-    /// Its name, such as `net.ipv4.ip_forward`.
-    pub name: String,
-    /// The required value.
-    pub required: &'static str,
-    /// The current value; `None` if the kernel does not know the setting.
-    pub found: Option<String>,
-    /// True if the required value is set at boot.
-    pub is_persistent: bool,
-    /// The file that sets another value and takes precedence over [`SETTINGS_FILE`].
-    pub overridden_by: Option<String>,
 }
 
 /// The facts collected from a host's files.
@@ -87,11 +60,6 @@ pub struct NodeFacts {
     /// The contents of `/etc/machine-id`.
     pub machine_id: Option<String>,
 }
-
-/// The file in which etcdha persists kernel settings for pods.
-pub const SETTINGS_FILE: &str = "/etc/sysctl.d/90-etcdha-node.conf";
-/// The file in which etcdha lists the modules to load at boot.
-pub const MODULES_FILE: &str = "/etc/modules-load.d/90-etcdha-node.conf";
 
 /// Programs that run containers for a kubelet.
 const RUNTIMES: [&str; 4] = ["containerd", "crio", "dockerd", "cri-dockerd"];
@@ -192,15 +160,17 @@ fn modules(node: &Node, roles: &Roles) -> Result<Vec<Module>, FileError> {
         &read_all(node, "modules-load.d")?,
         Some(&text(node, "/etc/modules")?),
     );
+    let installed = text(
+        node,
+        &format!("/lib/modules/{}/modules.dep", release.trim()),
+    )?;
     let module = |name: &'static str| {
-        let is_built_in = built_in.lines().any(|line| {
-            line.rsplit('/')
-                .next()
-                .is_some_and(|it| it.starts_with(&format!("{name}.ko")))
-        });
+        let is_built_in = lists_module(&built_in, name);
         let loaded = Path::new("/sys/module").join(name);
         Ok(Module {
             name,
+            // Without the list, it is not known that the module is missing.
+            is_installed: is_built_in || installed.is_empty() || lists_module(&installed, name),
             is_loaded: is_built_in || stat::is_dir(node.path(&loaded))?,
             is_persistent: is_built_in || persistent.iter().any(|it| it == name),
         })
@@ -311,6 +281,13 @@ pub(super) fn join_names(names: &[&NodeName]) -> String {
         .join(", ")
 }
 
+/// Returns true if `modules.builtin` or `modules.dep` has a line for this module.
+fn lists_module(list: &str, name: &str) -> bool {
+    let paths = list.lines().filter_map(|line| line.split(':').next());
+    let mut files = paths.filter_map(|path| path.rsplit('/').next());
+    files.any(|file| file.starts_with(&format!("{name}.ko")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -380,6 +357,7 @@ mod tests {
         };
         let found = facts(&node, &roles, Path::new("/var/lib/etcd")).unwrap();
         let module = |name, is_loaded, is_persistent| Module {
+            is_installed: true,
             name,
             is_loaded,
             is_persistent,

@@ -3,7 +3,9 @@
 
 use std::path::Path;
 
+use etcdha_model::host::SwapPolicy;
 use etcdha_model::systemd::{split_words, variables};
+use etcdha_model::yaml;
 use serde::Deserialize;
 
 use super::facts::text;
@@ -19,18 +21,6 @@ const FLAG_FILES: [&str; 3] = [
     "/etc/default/kubelet",
     "/etc/sysconfig/kubelet",
 ];
-
-/// What a kubelet does on a host with swap.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum SwapPolicy {
-    /// It does not start.
-    #[default]
-    Fails,
-    /// It runs.
-    Allowed,
-    /// Unknown, because this configuration file is invalid.
-    Unknown(String),
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -81,7 +71,7 @@ pub(super) fn swap_policy(node: &Node, arguments: &Arguments) -> Result<SwapPoli
     }
     let mut policy = SwapPolicy::Fails;
     for path in arguments.config_files(node)? {
-        let found: Result<Option<Config>, _> = etcdha_model::yaml::from_str(&text(node, &path)?);
+        let found: Result<Option<Config>, _> = yaml::from_str(&text(node, &path)?);
         match found.map(|config| config.and_then(|config| config.fail_swap_on)) {
             Ok(Some(true)) => policy = SwapPolicy::Fails,
             Ok(Some(false)) => policy = SwapPolicy::Allowed,
@@ -134,6 +124,28 @@ fn fail_swap_on(words: &[String]) -> Option<bool> {
         rest,
         "=false" | "=False" | "=FALSE" | "=f" | "=F" | "=0"
     ))
+}
+
+/// Returns the policy of a node's kubelet, or `None` if the node has not joined a cluster.
+///
+/// # Errors
+/// A file can't be read.
+pub fn swap_policy_of(node: &Node) -> Result<Option<SwapPolicy>, FileError> {
+    if text(node, CONFIG)?.is_empty() {
+        return Ok(None);
+    }
+    swap_policy(node, &Arguments::read(node)?).map(Some)
+}
+
+/// Returns the policy that a configuration file of kubeadm gives the kubelets of a new cluster.
+pub fn configured_swap_policy(kubeadm_config: &str) -> SwapPolicy {
+    let documents = yaml::documents(kubeadm_config).into_iter().flatten();
+    let mut configs = documents.filter_map(|(_, tree)| yaml::from_tree::<Config>(&tree).ok());
+    if configs.any(|config| config.fail_swap_on == Some(false)) {
+        SwapPolicy::Allowed
+    } else {
+        SwapPolicy::Fails
+    }
 }
 
 #[cfg(test)]

@@ -12,9 +12,6 @@ mod swap;
 
 pub use cgroups::{CgroupFacts, DriverMismatch, KubeletCgroups};
 pub use evaluate::{CheckedHost, evaluate};
-pub use facts::{
-    MODULES_FILE, Module, NodeFacts, Roles, SETTINGS_FILE, Setting, clients, facts, listeners,
-};
-pub use kubelet::SwapPolicy;
-pub use settings::is_swap_line;
-pub use swap::{swap_drop_in, swap_drop_ins};
+pub use facts::{NodeFacts, Roles, clients, facts, listeners};
+pub use kubelet::{configured_swap_policy, swap_policy_of};
+pub use swap::swap_drop_ins;

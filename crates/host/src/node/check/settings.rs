@@ -8,14 +8,6 @@ use std::net::{IpAddr, SocketAddr};
 /// hides those of the same name in later ones.
 pub(super) const CONFIG_ROOTS: [&str; 4] = ["/etc", "/run", "/usr/local/lib", "/usr/lib"];
 
-/// True for a line of `fstab(5)` that enables swap at boot.
-pub fn is_swap_line(line: &str) -> bool {
-    let mut fields = line.split_whitespace();
-    let (device, kind, options) = (fields.next(), fields.nth(1), fields.next());
-    let is_wanted = !options.is_some_and(|all| all.split(',').any(|one| one == "noauto"));
-    device.is_some_and(|device| !device.starts_with('#')) && kind == Some("swap") && is_wanted
-}
-
 /// Returns the listening sockets in `/proc/net/tcp` or `tcp6`.
 pub(super) fn listening(text: &str) -> Vec<SocketAddr> {
     sockets(text, "0A").map(|(local, _)| local).collect()
@@ -82,6 +74,8 @@ pub(super) fn persistent_modules(
 
 #[cfg(test)]
 mod tests {
+    use etcdha_model::host::is_swap_line;
+
     use super::*;
     use crate::kernel::swaps;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use etcdha_model::host::{CONDITION_NEVER, swap_drop_in};
 use etcdha_model::systemd::Unit;
 
 use super::facts::{read_all, text};
@@ -31,18 +32,6 @@ const TARGETS: [&str; 6] = [
     "swap",
     "sysinit",
 ];
-
-/// A drop-in's condition that never holds. Unlike a mask, it also works for a unit in `/etc`.
-const NEVER: &str = "!/";
-
-/// Returns the path and the settings of the drop-in that keeps a unit from starting.
-pub fn swap_drop_in(unit: &str) -> (PathBuf, String) {
-    let path = format!("{}/{unit}.d/90-etcdha-node.conf", UNIT_DIRS[0]);
-    (
-        path.into(),
-        format!("[Unit]\nConditionPathExists={NEVER}\n"),
-    )
-}
 
 /// Lists the paths at which a host may have such a drop-in.
 ///
@@ -89,7 +78,9 @@ pub(super) fn swap_units(node: &Node) -> Result<Vec<String>, FileError> {
             texts.push(text(node, &swap_drop_in(&name).0.to_string_lossy())?);
         }
         let unit = Unit::parse(texts.iter().map(String::as_str));
-        if !unit.values("Unit", "ConditionPathExists").contains(&NEVER)
+        if !unit
+            .values("Unit", "ConditionPathExists")
+            .contains(&CONDITION_NEVER)
             && unit.value("Unit", "SourcePath") != Some("/etc/fstab")
         {
             found.push(name);

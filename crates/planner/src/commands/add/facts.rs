@@ -47,11 +47,7 @@ impl Facts {
         let mut surroundings = None;
         // They are also collected after a run that was killed during a restart, to end its drain.
         if may_restart_a_pod(request, inventory) || !inventory.apiservers.is_not_collected() {
-            let found = surroundings.insert(Surroundings::of(inventory, RESTART_TIMEOUT)?);
-            let in_apply = request.existing.in_apply.as_ref();
-            if let Some(apply) = in_apply.filter(|apply| apply.is_prediction) {
-                found.expect_all_masters(spec, &apply.front_ends);
-            }
+            surroundings = Some(Surroundings::of(inventory, RESTART_TIMEOUT)?);
         }
         Ok(Self {
             view: view.clone(),

@@ -2,6 +2,9 @@
 //!
 //! Invariant: an entry removes no node that has joined after the entry first took effect, unless
 //! the operator names that node.
+//!
+//! These nodes are not among the members of a `ClusterSpec`, so code that goes through the members
+//! does not see them.
 
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};

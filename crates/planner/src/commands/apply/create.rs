@@ -124,3 +124,19 @@ pub fn growth(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<Ste
     }
     steps
 }
+
+/// Refuses to create a cluster while a host can't be reached, because that may have one.
+pub fn ensure_all_seen(unreachable: &[MemberSpec]) -> Result<(), Refusal> {
+    let Some(member) = unreachable.first() else {
+        return Ok(());
+    };
+    let what = format!(
+        "{} can't be reached by ssh, and may have a cluster",
+        member.name
+    );
+    Err(Refusal::new(
+        RefusalId::HostRootMissing,
+        what,
+        advice!("{} says why", Query::CheckNodes),
+    ))
+}

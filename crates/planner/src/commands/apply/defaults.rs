@@ -1,9 +1,12 @@
 //! The settings that etcdha chooses if the cluster file lacks them, and their edit of that file.
 
 use std::net::IpAddr;
+use std::path::Path;
 
+use etcdha_inventory::node_setup::FoundFile;
 use etcdha_manifest::member_lists::{with_accepted_codes, with_ca, with_scalar, with_setting};
-use etcdha_model::{CaFiles, ClusterSpec, Endpoint, EtcdVersion};
+use etcdha_model::{CaFiles, ClusterSpec, Endpoint, EtcdVersion, Refusal, RefusalId};
+use etcdha_steps::{FileExpectation, WriteFile};
 
 /// What the file lacks.
 #[derive(Default)]
@@ -22,6 +25,62 @@ pub struct Defaults {
 pub const UNAUTHORIZED: u16 = 401;
 
 impl Defaults {
+    pub fn is_empty(&self) -> bool {
+        self.endpoint.is_none()
+            && self.ca.is_none()
+            && self.accept.is_none()
+            && self.release.is_none()
+    }
+
+    /// Returns the step that writes them into the cluster file at `path`.
+    ///
+    /// # Errors
+    /// The file can't be edited without changing anything else.
+    pub fn edit_of(&self, path: &Path, file: &FoundFile) -> Result<WriteFile, Refusal> {
+        let mut names = Vec::new();
+        let mut fixes = Vec::new();
+        if let Some((endpoint, vip)) = &self.endpoint {
+            names.push(format!("the endpoint {endpoint}"));
+            fixes.push(format!(
+                "apiserver.controlPlaneEndpoint: {endpoint}, frontend.vip: {vip}"
+            ));
+        }
+        if let Some(CaFiles { cert, key }) = &self.ca {
+            names.push("pki.ca".to_owned());
+            fixes.push(format!(
+                "pki.ca: {{cert: {}, key: {}}}",
+                cert.display(),
+                key.display()
+            ));
+        }
+        if let Some(codes) = &self.accept {
+            names.push("frontend.accept".to_owned());
+            fixes.push(format!("frontend.accept: {codes:?}"));
+        }
+        if let Some(release) = &self.release {
+            names.push(format!("etcd.version {release}"));
+            fixes.push(format!("etcd.version: {release}"));
+        }
+        let names = names.join(" and ");
+        let text = std::str::from_utf8(&file.bytes).ok();
+        let contents = text.and_then(|text| self.edited(text)).ok_or_else(|| {
+            let what = format!("{names} can't be added to {}", path.display());
+            Refusal::new(
+                RefusalId::EndpointByHand,
+                what,
+                format!("set {}", fixes.join(", ")),
+            )
+        })?;
+        Ok(WriteFile {
+            what: format!("{names} to the cluster file"),
+            path: path.to_owned(),
+            mode: file.mode,
+            contents,
+            expect: FileExpectation::of(&file.bytes),
+            starts: None,
+        })
+    }
+
     /// Returns `None` if the text can't be edited without changing anything else.
     pub fn edited(&self, text: &str) -> Option<String> {
         let (mut wanted, mut text) = (ClusterSpec::parse(text).ok()?.spec, text.to_owned());

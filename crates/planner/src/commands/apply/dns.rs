@@ -1,24 +1,30 @@
 //! Plans the step that spreads cluster DNS if all its pods are on one master, as they are after
 //! `kubeadm init`. Kubernetes would move them only five minutes after that master's death.
 
-use etcdha_inventory::nodes::ClusterNodes;
+use etcdha_inventory::node_setup::NodeSetup;
+use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_model::kubernetes::ClusterDns;
+use etcdha_model::request::Query;
+use etcdha_model::{Refusal, RefusalId, advice};
 use etcdha_steps::{Action, Plan, SpreadDns, Step, Target};
 
+use crate::guards::known::require;
+use crate::request::NodesRequest;
+
 /// What the decision rests on.
-pub struct DnsFacts<'a> {
-    pub dns: ClusterDns,
+struct Situation<'a> {
+    dns: ClusterDns,
     /// The Nodes of the file's masters.
-    pub masters: Vec<&'a str>,
+    masters: Vec<&'a str>,
     /// Some of the ready Nodes that take the pods of DNS.
-    pub suitable: Vec<String>,
+    suitable: Vec<String>,
     /// True if a node has yet to join or to become ready.
-    pub expects_nodes: bool,
+    expects_nodes: bool,
     /// True if the pods may be waiting for a network plugin that this run installs.
-    pub expects_network: bool,
+    expects_network: bool,
 }
 
-impl DnsFacts<'_> {
+impl Situation<'_> {
     fn needs_step(&self) -> bool {
         let mut remaining = self.dns.pods.iter().filter(|pod| !pod.is_terminating);
         // A killed run has left this pod outside its ReplicaSet.
@@ -38,8 +44,33 @@ impl DnsFacts<'_> {
     }
 }
 
-pub fn plan(observed: &DnsFacts<'_>, facts: &ClusterNodes) -> Plan {
+pub(super) fn plan(
+    request: &NodesRequest,
+    facts: &ClusterNodes,
+    setup: &NodeSetup,
+) -> Result<Plan, Refusal> {
     let mut plan = Plan::default();
+    if let Some(why) = setup.dns.failure() {
+        let what = format!("the pods of cluster DNS can't be read: {why}");
+        return Err(Refusal::new(
+            RefusalId::NoApiserver,
+            what,
+            advice!("{} shows what is wrong", Query::Status),
+        ));
+    }
+    let Some(found) = require(&setup.dns, "the pods of cluster DNS")? else {
+        return Ok(plan);
+    };
+    let is_ready = |node: &NodeFacts| {
+        node.has_joined() && node.listed.as_ref().is_some_and(|listed| listed.is_ready)
+    };
+    let observed = Situation {
+        dns: found.dns.clone(),
+        masters: facts.masters().map(NodeFacts::node_name).collect(),
+        suitable: found.suitable.clone(),
+        expects_nodes: !facts.nodes.iter().all(is_ready),
+        expects_network: found.is_new && !request.inputs.addons.is_empty(),
+    };
     if observed.needs_step() {
         let api = facts.api.clone();
         plan.steps.push(Step::new(
@@ -55,7 +86,7 @@ pub fn plan(observed: &DnsFacts<'_>, facts: &ClusterNodes) -> Plan {
             plan.notes.push("CoreDNS gets a second replica.".to_owned());
         }
     }
-    plan
+    Ok(plan)
 }
 
 #[cfg(test)]
@@ -65,13 +96,13 @@ mod tests {
     use super::*;
 
     /// Three masters that all take pods, with a ready pod of DNS on each of `nodes`.
-    fn serving_on(nodes: &[&str]) -> DnsFacts<'static> {
+    fn serving_on(nodes: &[&str]) -> Situation<'static> {
         let pod = |node: &&str| Pod {
             node: Some((*node).to_owned()),
             is_ready: true,
             ..Pod::default()
         };
-        DnsFacts {
+        Situation {
             dns: ClusterDns {
                 pods: nodes.iter().map(pod).collect(),
                 deployment: Some(DnsDeployment::default()),

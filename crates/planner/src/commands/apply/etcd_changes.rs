@@ -7,7 +7,7 @@ use etcdha_inventory::matching::is_listed_as;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::image_of;
 use etcdha_model::etcd::MemberView;
-use etcdha_model::{EtcdSpec, NodeName, Refusal, RefusalId, Topology};
+use etcdha_model::{EtcdSpec, NodeName, Refusal, RefusalId, Topology, advice};
 use etcdha_steps::{Plan, PlanPhase, Step};
 
 use super::order::OrderRequest;
@@ -178,4 +178,18 @@ pub fn settings_difference(members: &[(NodeName, FlagChanges)]) -> Option<String
         (Some(set), None) => Some(format!("etcd runs with new values for {set}.")),
         (None, removed) => removed.map(|removed| format!("etcd runs without {removed}.")),
     }
+}
+
+/// Refuses an upgrade that has to start members which are down. The turns of the other members could
+/// only be planned after that.
+pub fn ensure_no_repair(upgrade: &Plan, etcd: &EtcdSpec) -> Result<(), Refusal> {
+    if !release::is_repair(upgrade) {
+        return Ok(());
+    }
+    let what = "members are down because of their etcd release";
+    let fix = advice!(
+        "first bring them back: {}",
+        ReleaseRequest::upgrade(&etcd.version)
+    );
+    Err(Refusal::new(RefusalId::VersionMismatch, what, fix))
 }

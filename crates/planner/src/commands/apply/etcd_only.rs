@@ -1,6 +1,8 @@
 //! Decides whether `apply` creates an etcd without Kubernetes, or changes one that exists.
 //!
 //! Invariant: a cluster is created only if every host was seen, and none has had a member before.
+//!
+//! Each member gets the CA's key, so that any one of them may be lost.
 
 use etcdha_inventory::nodes::EtcdHost;
 use etcdha_model::host::{Finding, Rule};

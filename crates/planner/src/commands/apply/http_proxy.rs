@@ -1,13 +1,19 @@
-//! Plans the edits that extend `NO_PROXY` for a kubelet.
+//! Extends `NO_PROXY` for the kubelets that would send requests for the API to an HTTP proxy.
+//!
+//! The proxy can't reach a name that exists only on the nodes, and need not know the new masters.
+//! The value is changed in the file that sets it, so that the operator's later edits of that file
+//! still take effect.
 
+use etcdha_inventory::node_setup::NodeSetup;
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
-use etcdha_manifest::proxy_variables::Bypass;
+use etcdha_manifest::proxy_variables::{Bypass, bypass};
 use etcdha_model::systemd::{Service, ServiceFile, variables};
-use etcdha_model::{ClusterSpec, Host};
-use etcdha_steps::{FileExpectation, WriteFile};
+use etcdha_model::{ClusterSpec, Host, Refusal};
+use etcdha_steps::{Action, FileExpectation, Step, WriteFile};
 
 use super::endpoint::shared_endpoint;
 use super::kubelet::{self, BYPASS_DROP_IN};
+use crate::guards::known::require_present;
 
 /// The servers that a node's kubelet is going to call. A master's kubelet may use any apiserver for
 /// a while. A load balancer that the kubelet reaches already is left alone.
@@ -67,6 +73,34 @@ fn own_drop_in(service: &Service, change: &Bypass) -> WriteFile {
         }),
         starts: None,
     }
+}
+
+/// Returns true if the node's kubelet may send a request for the API to an HTTP proxy.
+pub fn may_use_proxy(spec: &ClusterSpec, facts: &ClusterNodes, node: &NodeFacts) -> bool {
+    let may_have_proxy = !node.has_joined() || !node.kubelet.proxy_variables.is_empty();
+    may_have_proxy && !direct_hosts(spec, facts, node).is_empty()
+}
+
+/// Plans the edits. The kubelets restart in later phases.
+pub(super) fn plan(
+    spec: &ClusterSpec,
+    facts: &ClusterNodes,
+    setup: &NodeSetup,
+) -> Result<Vec<Step>, Refusal> {
+    let units = require_present(&setup.kubelet_units, "the kubelets' units")?;
+    let mut steps = Vec::new();
+    for node in &facts.nodes {
+        let Some(unit) = units.get(&node.member.name) else {
+            continue;
+        };
+        let mut environment = unit.inherited.clone();
+        environment.extend(unit.service.environment());
+        if let Some(change) = bypass(&environment, &direct_hosts(spec, facts, node)) {
+            let write = Action::WriteFile(edit(&unit.service, &change));
+            steps.push(Step::new(&node.member.name, write).independent());
+        }
+    }
+    Ok(steps)
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
 //! Plans the calls of kubeadm that make a host a node, and a node a master.
+//!
+//! kubeadm does the work, with two exceptions. `member add` joins etcd, because it has the learner's
+//! checks and the rollback. And etcdha labels the Node, because kubeadm would also taint a former
+//! worker.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,13 +1,55 @@
-//! The phases of `apply` and `reset`, in the order that ARCHITECTURE.md explains.
+//! The phases of `apply` and `reset`, in their order.
+//!
+//! Each phase plans only what is missing, so the same sequence serves a first run, a repeated one and
+//! a later addition. These are the phases of `apply`, with the reasons for their places:
+//!
+//! 1. Packages are installed, because everything else needs kubeadm.
+//! 2. New masters pass kubeadm's checks and pull their images. Only a pull shows that an image can be
+//!    had. The cluster has not changed yet, so a failure is a refusal.
+//! 3. New hosts are prepared. A rollback of this phase leaves them as they were.
+//! 4. The default endpoint goes into the cluster file, because every other command must know it.
+//! 5. The cluster records which entries with `state: absent` take effect. An entry means the node
+//!    that has joined before this moment, so a killed run can go on, and a later node of that name is
+//!    refused.
+//! 6. The Nodes of absent hosts that are gone are deleted. They would count as nodes without a front
+//!    end.
+//! 7. `kubeadm-config` and the apiservers' certificates get the endpoint, because the front end
+//!    verifies that name. `kubeadm-config` also gets the running master's settings. Leader election
+//!    is switched on, because a second scheduler must not act beside the first.
+//! 8. The kubelets' `NO_PROXY` is extended, because an HTTP proxy can't reach the endpoint.
+//! 9. kube-proxy is prepared, because in the mode `ipvs` it would delete the virtual service.
+//! 10. The front end is installed, because a node joins through it.
+//! 11. Kubeconfigs and ConfigMaps get the endpoint, after each node has reached the API by it.
+//! 12. Hosts join as plain nodes, all in parallel, because a static pod needs a running kubelet.
+//! 13. The members of dead or reinstalled masters are removed, and then the new members are added.
+//! 14. kubeadm writes the control plane, whose apiserver needs the local member. Once all three
+//!     components serve, the Node is labelled.
+//! 15. The front end is installed again, so that new masters use their own apiservers.
+//! 16. Proxies start, add-ons are applied, and CoreDNS is spread. All nodes have the CA by now, and
+//!     the new ones take pods.
+//! 17. A stacked member that could bootstrap a second cluster restarts. The front ends drain its
+//!     apiserver, which keeps running, and its kubelet uses another one. With an external etcd, the
+//!     apiservers that lack a member are repointed instead, while the new apiservers serve.
+//! 18. An apiserver that a killed run has left drained is used again.
+//! 19. Each absent node is drained, loses its member, and is reset. Its successors are there by now.
+//! 20. Members restart for a newer release, and then for other settings. The turns of a member that
+//!     has yet to join can't be predicted. So after a change of members these phases are only
+//!     announced, and `release/ahead.rs` checks the members that stay.
+//! 21. The hosts get the schedule of `backup:`. Its first snapshot shows the cluster as the run
+//!     leaves it.
+//!
+//! `reset` uses the phases for absent nodes while a master remains. Otherwise it only wipes each host
+//! (`wipe.rs`), which needs neither etcd nor an apiserver.
 
 use etcdha_inventory::matching::is_listed_as;
+use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes, NodeFacts};
 use etcdha_inventory::{Inventory, Part};
 use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, Topology};
 
 use super::etcd_changes::{self, EtcdChange};
-use super::stage::{HostStage, Stage};
+use super::stage::Stage;
 use super::{absent, clients};
 use crate::Options;
 use crate::commands::add::is_restart_due;
@@ -22,7 +64,6 @@ pub const NEEDS: [Part; 4] = [Part::Etcd, Part::Setups, Part::StartFiles, Part::
 #[derive(Clone, Debug, PartialEq)]
 pub enum Work {
     Nodes(Stage),
-    Hosts(HostStage),
     Add(AddRequest),
     /// A removal touches the host of an absent node only if that is given.
     Remove {
@@ -64,20 +105,20 @@ pub fn of_apply(
     let mut phases = Vec::new();
     if !request.is_new {
         phases.extend([
-            Work::Hosts(HostStage::Packages),
+            Work::Nodes(Stage::Packages),
             Work::Nodes(Stage::Preflight),
-            Work::Hosts(HostStage::Prepare),
+            Work::Nodes(Stage::Prepare),
         ]);
     }
-    phases.push(Work::Hosts(HostStage::Declare));
+    phases.push(Work::Nodes(Stage::Declare));
     let leaving = absent::taking_effect(spec, facts, view, &request.remove_again)?;
     phases.extend((!leaving.is_empty()).then_some(Work::Nodes(Stage::RecordRemovals(leaving))));
     phases.extend([
         Work::Nodes(Stage::DeleteNodes),
-        Work::Hosts(HostStage::Configure),
-        Work::Hosts(HostStage::BypassProxy),
+        Work::Nodes(Stage::Configure),
+        Work::Nodes(Stage::BypassProxy),
         Work::Nodes(Stage::KubeProxy),
-        Work::Hosts(HostStage::Frontend),
+        Work::Nodes(Stage::Frontend),
         Work::Nodes(Stage::Clients),
         Work::Nodes(Stage::Join),
     ]);
@@ -87,10 +128,10 @@ pub fn of_apply(
     phases.extend(dead.into_iter().chain(growth));
     phases.extend([
         Work::Nodes(Stage::ControlPlane),
-        Work::Hosts(HostStage::OwnApiserver),
-        Work::Hosts(HostStage::Proxy),
+        Work::Nodes(Stage::OwnApiserver),
+        Work::Nodes(Stage::Proxy),
         Work::Nodes(Stage::Addons),
-        Work::Hosts(HostStage::SpreadDns),
+        Work::Nodes(Stage::SpreadDns),
     ]);
     phases.extend(restart);
     phases.push(Work::Nodes(Stage::RestoreApiservers));
@@ -128,7 +169,7 @@ fn last_phases(
     options: &Options,
     inventory: &Inventory,
 ) -> Result<Vec<Work>, Refusal> {
-    let mut phases = Vec::new();
+    let mut phases = vec![Work::Nodes(Stage::MemberCertificates)];
     if !request.add.existing.no_restart {
         let changes = etcd_changes::due(inventory, options)?;
         // The plan that creates a cluster has announced neither an upgrade nor its snapshot.
@@ -136,7 +177,7 @@ fn last_phases(
             phases.extend(changes.into_iter().map(Work::Turns));
         }
     }
-    phases.push(Work::Hosts(HostStage::Schedule));
+    phases.push(Work::Nodes(Stage::Schedule));
     Ok(phases)
 }
 
@@ -174,7 +215,7 @@ fn departures(
             phases.push(removal(absent, listed));
         }
         if absent.has_joined() {
-            phases.push(Work::Hosts(HostStage::Reset(name.clone())));
+            phases.push(Work::Nodes(Stage::Reset(name.clone())));
         }
     }
     (dead, phases)
@@ -257,20 +298,8 @@ fn restart(spec: &ClusterSpec, facts: &ClusterNodes, options: &AddRequest) -> Ad
         .masters()
         .map(|master| master.member.name.clone())
         .collect();
-    // A master that serves already has a front end only if the endpoint is the virtual address.
-    let balances = |node: &&NodeFacts| {
-        !node.frontend.is_empty()
-            || !node.has_apiserver()
-            || spec.apiserver.control_plane_endpoint.is_none()
-    };
-    let front_ends = facts.nodes.iter().filter(|_| spec.frontend.vip.is_some());
     let redirect = |node| clients::redirect_kubelet(spec, facts, node);
     restart.existing.in_apply = Some(RestartInApply {
-        is_prediction: false,
-        front_ends: front_ends
-            .filter(balances)
-            .map(|node| node.member.name.clone())
-            .collect(),
         kubelet_redirects: facts.masters().filter_map(redirect).collect(),
     });
     restart
@@ -288,5 +317,15 @@ pub fn add_etcd_names(spec: &mut ClusterSpec, facts: &ClusterNodes) {
         let name = master.map(NodeFacts::node_name);
         let name = name.filter(|name| *name != member.name.as_str());
         member.extra_names.extend(name.map(str::to_owned));
+    }
+}
+
+impl Work {
+    /// Returns what has to be collected about the nodes for it.
+    pub fn needs(&self) -> &'static [SetupPart] {
+        match self {
+            Self::Nodes(stage) => stage.needs(),
+            Self::Add(_) | Self::Remove { .. } | Self::UseAllMembers | Self::Turns(_) => &[],
+        }
     }
 }

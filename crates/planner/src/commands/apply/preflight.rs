@@ -13,7 +13,7 @@ use etcdha_model::request::{
 };
 use etcdha_model::{
     ClusterSpec, Endpoint, KubernetesVersion, MemberSpec, OutsideProxy, Refusal, RefusalId, Role,
-    advice, some_of,
+    Topology, advice, some_of,
 };
 
 use super::endpoint::shared_endpoint;
@@ -298,4 +298,40 @@ pub fn check_programs(
         }
     }
     Ok(())
+}
+
+/// Refuses a file whose members do not all have the cluster's topology.
+pub fn ensure_roles_fit(spec: &ClusterSpec) -> Result<(), Refusal> {
+    if let Some(member) = spec.leaving_members().next() {
+        return Err(topology_differs(&format!(
+            "members[].topology of {}",
+            member.name
+        )));
+    }
+    let is_unfit = |member: &&MemberSpec| {
+        spec.topology == Topology::Stacked && member.roles != Topology::Stacked.default_roles()
+    };
+    match spec.all_but_workers().find(is_unfit) {
+        Some(member) => Err(topology_differs(&format!(
+            "members[].roles of {}",
+            member.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses the hosts of which only the root directory is mounted, because kubeadm can't be run there.
+pub fn ensure_none_is_mounted(mounted: &[&MemberSpec]) -> Result<(), Refusal> {
+    let Some(member) = mounted.first() else {
+        return Ok(());
+    };
+    let what = format!(
+        "{}: only its files are available here (members[].root)",
+        member.name
+    );
+    Err(Refusal::new(
+        RefusalId::HostFilesOnly,
+        what,
+        "set ssh: for it in the cluster file",
+    ))
 }

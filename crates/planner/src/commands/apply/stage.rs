@@ -2,16 +2,20 @@
 //! missing.
 
 use etcdha_inventory::Inventory;
+use etcdha_inventory::node_setup::{NodeSetup, Server, SetupPart};
 use etcdha_inventory::nodes::ClusterNodes;
-use etcdha_model::{MemberId, NodeName, Refusal};
-use etcdha_steps::{Plan, SetDrained, Step};
+use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal};
+use etcdha_steps::{Action, Plan, SetDrained, Step, Target};
 
-use super::{absent, addons, clients, join, kube_proxy};
+use super::{
+    absent, addons, backups, certificates, clients, dns, front_end, http_proxy, join, kube_proxy,
+    preparation, wipe,
+};
 use crate::Planning;
 use crate::guards::known::require_nodes;
 use crate::request::NodesRequest;
 
-/// A phase that is planned from the nodes alone.
+/// A phase that is planned from what is known about the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Records that the entries of these absent nodes take effect, each with the node's member.
@@ -33,11 +37,6 @@ pub enum Stage {
     RestoreApiservers,
     /// Evicts the pods of an absent node.
     Drain(NodeName),
-}
-
-/// A phase that reads more of the hosts when its turn comes, mostly for another command's planner.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum HostStage {
     /// Brings programs and images to the hosts.
     Packages,
     /// Writes the default endpoint to the cluster file.
@@ -58,48 +57,108 @@ pub enum HostStage {
     SpreadDns,
     /// Resets the host of an absent node, and deletes its Node.
     Reset(NodeName),
+    /// Adds the declared names to the certificates of etcd's members.
+    MemberCertificates,
     /// Installs, updates or removes the schedule of `backup:`.
     Schedule,
 }
 
 impl Stage {
+    /// Returns what [`Stage::plan`] reads besides the nodes.
+    pub fn needs(&self) -> &'static [SetupPart] {
+        match self {
+            Self::Packages => &[SetupPart::Newcomers, SetupPart::Packages],
+            Self::Prepare => &[SetupPart::Preparation, SetupPart::Proxies],
+            Self::Configure => &[SetupPart::Newcomers, SetupPart::Certificates],
+            Self::BypassProxy => &[SetupPart::KubeletUnits],
+            Self::Frontend | Self::OwnApiserver => &[SetupPart::FrontEnds],
+            Self::Preflight | Self::Join | Self::ControlPlane => &[SetupPart::Newcomers],
+            Self::Proxy => &[SetupPart::Proxies],
+            Self::SpreadDns => &[SetupPart::Dns],
+            Self::Reset(_) => &[SetupPart::Leaving],
+            Self::MemberCertificates => &[SetupPart::Certificates],
+            Self::Schedule => &[SetupPart::BackupJobs],
+            Self::Declare
+            | Self::RecordRemovals(_)
+            | Self::DeleteNodes
+            | Self::KubeProxy
+            | Self::Clients
+            | Self::Addons
+            | Self::RestoreApiservers
+            | Self::Drain(_) => &[],
+        }
+    }
+
+    /// The line that stands for it in a plan.
+    pub fn headline(&self) -> &'static str {
+        match self {
+            Self::Packages => "install the packages",
+            Self::Preflight => "check the new masters",
+            Self::Prepare => "prepare the new hosts",
+            Self::Declare => "declare the endpoint",
+            Self::RecordRemovals(_) => "record which nodes leave",
+            Self::DeleteNodes => "delete old Nodes",
+            Self::Configure => "give the masters the endpoint",
+            Self::BypassProxy => "extend the kubelets' NO_PROXY",
+            Self::KubeProxy => "prepare kube-proxy",
+            Self::Frontend => "install the front end",
+            Self::Clients => "let clients use the endpoint",
+            Self::Join => "join the nodes",
+            Self::ControlPlane => "start the new control planes",
+            Self::OwnApiserver => "let new masters use their own apiservers",
+            Self::Proxy => "start the proxies",
+            Self::Addons => "apply the add-ons",
+            Self::SpreadDns => "spread CoreDNS",
+            Self::RestoreApiservers => "undrain an apiserver",
+            Self::Drain(_) => "drain a node",
+            Self::Reset(_) => "reset a node",
+            Self::MemberCertificates => "add names to etcd's certificates",
+            Self::Schedule => "update the backup schedule",
+        }
+    }
+
+    /// Plans what the hosts lack.
+    ///
     /// # Errors
-    /// The nodes were not collected.
+    /// The phase is refused, or a fact that it needs was not collected.
     pub fn plan(
         &self,
         request: &Planning<NodesRequest>,
         inventory: &Inventory,
     ) -> Result<Plan, Refusal> {
-        let (spec, facts) = require_nodes(inventory)?;
-        let (headline, plan) = match self {
-            Self::RecordRemovals(entries) => (
-                "record which nodes leave",
-                of_steps(absent::record(facts, entries)),
-            ),
-            Self::DeleteNodes => ("delete old Nodes", of_steps(absent::delete_nodes(facts))),
-            Self::Preflight => (
-                "check the new masters",
-                of_steps(join::preflight(request, facts)),
-            ),
-            Self::KubeProxy => (
-                "prepare kube-proxy",
-                kube_proxy::before_frontend(spec, facts),
-            ),
-            Self::Clients => ("let clients use the endpoint", clients::plan(spec, facts)),
-            Self::Join => ("join the nodes", of_steps(join::nodes(request, facts))),
-            Self::ControlPlane => (
-                "start the new control planes",
-                of_steps(join::control_planes(request, facts)),
-            ),
-            Self::Addons => ("apply the add-ons", of_steps(addons::plan(request, facts))),
-            Self::RestoreApiservers => ("undrain an apiserver", of_steps(undrain(facts))),
-            Self::Drain(name) => {
-                let step = absent::drain(request, facts, name);
-                ("drain a node", of_steps(step.into_iter().collect()))
-            }
+        let spec = &request.spec;
+        let setup = &inventory.node_setup;
+        // An etcd without Kubernetes has some of these phases, but no nodes.
+        let nodes = || require_nodes(inventory).map(|(_, nodes)| nodes);
+        let plan = match self {
+            Self::Packages => preparation::packages(request, nodes()?, setup)?,
+            Self::Preflight => of_steps(join::preflight(request, nodes()?)),
+            Self::Prepare => preparation::hosts(spec, setup)?,
+            Self::Declare => declare(request),
+            Self::RecordRemovals(entries) => of_steps(absent::record(nodes()?, entries)),
+            Self::DeleteNodes => of_steps(absent::delete_nodes(nodes()?)),
+            Self::Configure => configure(spec, nodes()?, setup)?,
+            Self::BypassProxy => of_steps(http_proxy::plan(spec, nodes()?, setup)?),
+            Self::KubeProxy => kube_proxy::before_frontend(spec, nodes()?),
+            Self::Frontend | Self::OwnApiserver => front_end::install(spec, nodes()?, setup)?,
+            Self::Clients => clients::plan(spec, nodes()?),
+            Self::Join => of_steps(join::nodes(request, nodes()?)),
+            Self::ControlPlane => of_steps(join::control_planes(request, nodes()?)),
+            Self::Proxy => front_end::start_proxies(spec, nodes()?, setup)?,
+            Self::Addons => of_steps(addons::plan(request, nodes()?)),
+            Self::SpreadDns => dns::plan(request, nodes()?, setup)?,
+            Self::RestoreApiservers => of_steps(undrain(nodes()?)),
+            Self::Drain(name) => of_steps(Vec::from_iter(absent::drain(request, nodes()?, name))),
+            Self::Reset(name) => of_steps(wipe::absent_node(inventory, name)?),
+            Self::MemberCertificates => of_steps(certificates::plan(
+                spec,
+                setup,
+                &[Server::Member, Server::Peer],
+            )?),
+            Self::Schedule => backups::plan(request, setup)?,
         };
         Ok(Plan {
-            headline: headline.to_owned(),
+            headline: self.headline().to_owned(),
             ..plan
         })
     }
@@ -120,4 +179,28 @@ pub fn of_steps(steps: Vec<Step>) -> Plan {
         steps,
         ..Plan::default()
     }
+}
+
+fn declare(request: &NodesRequest) -> Plan {
+    let file = request.declaration.clone().map(Action::WriteFile);
+    of_steps(Vec::from_iter(
+        file.map(|action| Step::new(Target::Operator, action)),
+    ))
+}
+
+fn configure(spec: &ClusterSpec, facts: &ClusterNodes, setup: &NodeSetup) -> Result<Plan, Refusal> {
+    let newcomers = &facts.newcomers;
+    let mut plan = facts.kubeadm.update.clone();
+    plan.notes
+        .retain(|note| !newcomers.outdated_notes.contains(note));
+    let record = newcomers
+        .kubeadm_config
+        .clone()
+        .map(Action::UpdateKubeadmConfig);
+    plan.steps
+        .extend(record.map(|action| Step::new(Target::Cluster, action)));
+    plan.steps.extend(newcomers.elections.iter().cloned());
+    plan.steps
+        .extend(certificates::plan(spec, setup, &[Server::Apiserver])?);
+    Ok(plan)
 }

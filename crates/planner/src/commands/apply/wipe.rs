@@ -2,11 +2,19 @@
 //!
 //! Invariant: etcd's data is set aside before `kubeadm reset`, which would delete it.
 
+use std::path::PathBuf;
+
+use etcdha_inventory::Inventory;
 use etcdha_inventory::wiping::{HostToWipe, MemberToWipe, NodeToWipe};
 use etcdha_model::{
     ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, PkiLayout, Refusal, RefusalId, Topology,
 };
-use etcdha_steps::{Action, CleanFrontend, KubeadmReset, RemoveDir, RetireMember, Supervisor};
+use etcdha_steps::{
+    Action, CleanFrontend, KubeadmReset, Plan, RemoveDir, RetireMember, Step, Supervisor,
+};
+
+use super::absent::{delete_node, joined};
+use crate::guards::known::{not_collected, require_nodes};
 
 /// The backup jobs go first, because they would fail from then on. Their snapshots stay.
 pub fn plan(
@@ -20,7 +28,60 @@ pub fn plan(
         actions.extend(of_member(spec, member, found, wait_seconds));
     }
     actions.extend(host.node.iter().flat_map(of_node));
-    actions
+    let mut all = Vec::new();
+    for action in actions {
+        let deleted = deleted_keys(spec, &action);
+        let copy = host
+            .last_copies
+            .iter()
+            .find(|copy| deleted == Some(&copy.path));
+        all.extend(copy.cloned().map(Action::KeepDirectory));
+        all.push(action);
+    }
+    all
+}
+
+/// Returns the directory of certificates and keys that an action deletes.
+pub fn deleted_keys<'a>(spec: &ClusterSpec, action: &'a Action) -> Option<&'a PathBuf> {
+    match action {
+        Action::KubeadmReset(reset) => Some(&reset.certificates_dir),
+        Action::RemoveDir(remove) if remove.path.starts_with(&spec.pki.host_dir) => {
+            Some(&remove.path)
+        }
+        _ => None,
+    }
+}
+
+/// Plans the reset of an absent node that has left etcd, and the deletion of its Node.
+pub(super) fn absent_node(inventory: &Inventory, name: &NodeName) -> Result<Vec<Step>, Refusal> {
+    let (spec, facts) = require_nodes(inventory)?;
+    let Some(absent) = joined(facts, name) else {
+        return Ok(Vec::new());
+    };
+    let host = inventory.wiping.get(name);
+    let host = host.ok_or_else(|| not_collected(format_args!("the host of {name}")))?;
+    let mut actions = plan(spec, &absent.member, host, 0);
+    actions.extend(delete_node(facts, absent));
+    Ok(actions
+        .into_iter()
+        .map(|action| Step::new(name, action))
+        .collect())
+}
+
+/// Plans the wiping of all hosts that were collected for it. They need no running cluster.
+pub fn all_hosts(spec: &ClusterSpec, inventory: &Inventory, wait_seconds: u64) -> Plan {
+    let mut steps = Vec::new();
+    for member in &spec.members {
+        if let Some(host) = inventory.wiping.get(&member.name) {
+            let actions = plan(spec, member, host, wait_seconds).into_iter();
+            steps.extend(actions.map(|action| Step::new(&member.name, action).independent()));
+        }
+    }
+    Plan {
+        headline: "wipe the hosts".to_owned(),
+        steps,
+        ..Plan::default()
+    }
 }
 
 /// Returns the refusal for a host on which it is not clear which files start the member.

@@ -5,6 +5,15 @@
 //! successor.
 //!
 //! Invariant: after every step, each certificate is accepted wherever its predecessor was.
+//!
+//! These plans only go forward, because old certificates may have expired, or no longer suit a
+//! process that has restarted. Nodes that an expiry has stopped restart together and not in turn,
+//! because they serve nobody.
+//!
+//! A CA is identified by its name and key, so copies from before and after a renewal are the same CA.
+//! `rotate-ca` generates its key while it plans, in the memory of the agent whose host will store it,
+//! or of this process for a local CA. Nothing is written before the plan is applied, and these values
+//! are `Transient`, so no receipt has them.
 
 pub mod draft;
 mod preflight;

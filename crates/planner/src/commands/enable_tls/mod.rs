@@ -3,6 +3,9 @@
 //!
 //! Invariant: at most one member is down, and clients without TLS are served until the operator asks
 //! for the last round.
+//!
+//! The rounds of restarts are planned from what each port answers. A rollback covers only the member
+//! whose turn it is.
 
 mod plan;
 #[cfg(test)]

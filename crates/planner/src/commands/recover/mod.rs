@@ -3,6 +3,9 @@
 //! A history is an intact database followed by log entries from any of the disks (`history`).
 //! `completeness` checks whether it has every acknowledged write. `course` decides what an earlier
 //! run has left to do. The snapshot that is saved from a history is then restored like any other.
+//!
+//! Invariant: a member's own files are never booted. A new cluster of one member is built from a
+//! verified database and verified log entries.
 
 mod backup;
 mod completeness;

@@ -2,6 +2,14 @@
 //! time.
 //!
 //! Invariant: a member goes back by its manifest or unit, never by old data.
+//!
+//! It can go back only until the cluster has raised its version. A rollback reads that from the
+//! member's database before and after it stops the new process. The snapshot is saved between the
+//! prompt and the first step, and kubeadm's ConfigMap and the cluster file change last.
+//!
+//! What the next release can't take is found before the first restart. The plan checks settings, TLS
+//! files and stored member lists, and steps refuse a missing image and v2 data. A forced raft
+//! snapshot keeps 3.6 and 3.7 from replaying v2 entries.
 
 mod ahead;
 mod compatibility;

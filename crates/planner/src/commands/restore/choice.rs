@@ -2,6 +2,11 @@
 //!
 //! Invariant: it goes back to the backup only if nothing keeps more, or if the operator has asked for a
 //! certain snapshot or moment.
+//!
+//! Only a replay shows what the disks hold. So `restore` recovers first, and compares the result with
+//! the backup before it changes a host.
+//!
+//! A test tries every state of three hosts, and follows each advice until the cluster is back.
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::remains::StartFiles;

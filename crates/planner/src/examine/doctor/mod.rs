@@ -1,6 +1,10 @@
 //! `doctor` and `exporter`: applies every rule to an inventory, and ranks what they find.
 //!
 //! Invariant: a fact that could not be read is a finding, and keeps no other rule from being applied.
+//!
+//! The rules are those of `status`, `certs check`, `node check` and `lint`, and its own for quotas,
+//! backups and leftovers. Text, JSON, HTML and metrics are renderings of one `Examination`. The rules
+//! of the offline checkers have their own type, with positions in files, and are converted here.
 
 mod files;
 mod findings;

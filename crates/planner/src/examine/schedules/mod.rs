@@ -4,6 +4,9 @@
 //!
 //! The job's own record survives a reboot. systemd also knows of runs that failed before the job
 //! began. A timer that is not enabled was stopped on purpose, and is not reported.
+//!
+//! The store is never asked. Each job and follower keeps a record on its host, and only those are
+//! judged.
 
 mod empty_start;
 mod followers;

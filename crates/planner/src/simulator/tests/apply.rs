@@ -1,8 +1,6 @@
 //! Kills `apply` after every step while it grows one master to three, and runs it again.
-//!
-//! The phases that read more of the hosts are left out, and have end-to-end tests instead.
 
-use etcdha_examples::{POD, empty_hosts, inventory, name, spec_with_endpoint, view};
+use etcdha_examples::{POD, empty_hosts, empty_setup, inventory, name, spec_with_endpoint, view};
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
 use etcdha_inventory::{Fact, Inventory, Runs};
 use etcdha_model::{EtcdSpec, MemberId, MemberSpec, RefusalId, Topology};
@@ -10,7 +8,7 @@ use etcdha_steps::{Action, JoinPart, Step};
 
 use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_announcement, upgrade_to};
 use crate::commands::apply::order::{self, OrderRequest, Work};
-use crate::commands::apply::stage::{HostStage, Stage};
+use crate::commands::apply::stage::Stage;
 use crate::commands::apply::tests::{finished, listed, request, stock};
 use crate::commands::release::needs_snapshot;
 use crate::request::AddRequest;
@@ -27,6 +25,7 @@ fn cluster(mut facts: ClusterNodes, members: &[(u64, bool)]) -> Inventory {
     facts.etcd_hosts = hosts
         .map(|(member, node)| (member.clone(), node.has_etcd))
         .collect();
+    inventory.node_setup = empty_setup(&spec, &facts);
     inventory.nodes = Fact::Known(facts);
     inventory.runs = Fact::Known(Runs::default());
     inventory.repointing = Fact::Absent;
@@ -79,13 +78,6 @@ impl Run {
                 Work::Add(add) => {
                     commands::plan(&Request::Add(add), &Options::default(), inventory)
                 }
-                Work::Hosts(HostStage::Frontend) => {
-                    for node in &mut self.simulator.inventory.nodes.known_mut().unwrap().nodes {
-                        node.frontend = vec!["169.254.247.1:6443".parse().unwrap()];
-                    }
-                    continue;
-                }
-                Work::Hosts(_) => continue,
                 other => panic!("{other:?}"),
             };
             for step in plan.unwrap().steps {
@@ -282,7 +274,7 @@ fn one_run_changes_the_members_and_then_the_release() {
     let all = phases(&inventory, false);
     assert!(all.iter().any(|work| matches!(work, Work::Add(_))));
     let [release, settings] = [EtcdChange::Release, EtcdChange::Settings].map(Work::Turns);
-    assert!(all.ends_with(&[release, settings, Work::Hosts(HostStage::Schedule)]));
+    assert!(all.ends_with(&[release, settings, Work::Nodes(Stage::Schedule)]));
 
     let announce = |etcd: &EtcdSpec, earlier: &[Step]| {
         upgrade_announcement(&inventory, &upgrade_to(etcd), &Options::default(), earlier)

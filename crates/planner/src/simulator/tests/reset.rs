@@ -8,10 +8,9 @@ use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, Role, T
 use etcdha_steps::{Action, FileExpectation, RemoveFile, Step, Supervisor};
 
 use crate::commands::apply::order::{self, Work};
-use crate::commands::apply::stage::HostStage;
 use crate::commands::apply::still_used::Servers;
 use crate::commands::apply::tests::{finished, listed, request, stock};
-use crate::commands::apply::{absent, create, hosts, reset, wipe};
+use crate::commands::apply::{create, hosts, reset, wipe};
 use crate::member_files::etcd_manifest;
 use crate::request::RemoveRequest;
 use crate::simulator::Simulator;
@@ -49,6 +48,7 @@ fn installed(number: u64, is_pod: bool) -> InstalledMember {
 
 fn joined_host() -> HostToWipe {
     HostToWipe {
+        last_copies: Vec::new(),
         job_removals: vec![removal("/etcdha-snapshot.timer")],
         member: None,
         node: Some(NodeToWipe {
@@ -87,28 +87,10 @@ impl Run {
         true
     }
 
-    fn wipe_steps(&self, member: &MemberSpec) -> Vec<Step> {
-        let now = &self.simulator.inventory;
-        let actions = wipe::plan(
-            now.declared.as_ref().unwrap(),
-            member,
-            &now.wiping[&member.name],
-            60,
-        );
-        actions
-            .into_iter()
-            .map(|action| Step::new(&member.name, action))
-            .collect()
-    }
-
     fn ends_cluster(&mut self) -> Result<bool, Refusal> {
         let spec = self.simulator.inventory.declared.clone().unwrap();
         reset::ensure_all_declared(&spec, &self.simulator.inventory)?;
-        let steps = Vec::from_iter(
-            spec.members
-                .iter()
-                .flat_map(|member| self.wipe_steps(member)),
-        );
+        let steps = wipe::all_hosts(&spec, &self.simulator.inventory, 60).steps;
         Ok(self.apply(&steps))
     }
 
@@ -130,13 +112,6 @@ impl Run {
                         .push(facts.absent[0].member.clone());
                     let remove = Request::Remove(RemoveRequest::new(&name(4)));
                     commands::plan(&remove, &Options::default(), &with_node)?.steps
-                }
-                Work::Hosts(HostStage::Reset(name)) => {
-                    let leaving = absent::joined(facts, &name).unwrap();
-                    let mut steps = self.wipe_steps(&leaving.member);
-                    steps
-                        .extend(absent::delete_node(facts, leaving).map(|it| Step::new(&name, it)));
-                    steps
                 }
                 other => panic!("{other:?}"),
             };

@@ -1,29 +1,22 @@
-//! Collects the facts about the etcd of a new cluster, and plans its certificates.
+//! Collects the facts about the etcd of a new cluster.
 
 use etcdha_clients::etcd::connect_all;
-use etcdha_engine::Context;
 use etcdha_host::{parallel_map, stat, systemd};
-use etcdha_inventory::issuance::CaState;
-use etcdha_inventory::nodes::{ClusterNodes, EtcdHost};
+use etcdha_inventory::nodes::{BareHosts, EtcdHost};
+use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::host::DataDirState;
 use etcdha_model::{EtcdVersion, MemberSpec, NodeName, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
-use etcdha_planner::commands::apply::create::has_cluster;
-use etcdha_planner::commands::apply::external_etcd::{self, own_hosts};
-use etcdha_planner::commands::apply::order::add_etcd_names;
-use etcdha_planner::commands::apply::stage::of_steps;
+use etcdha_planner::commands::apply::creation::{certificate_holders, key_prefix};
 use etcdha_planner::request::Existing;
-use etcdha_steps::Plan;
 use jiff::Timestamp;
 
-use super::observe::Bare;
-use crate::apply::{ApplyRequest, declare, stage};
+use crate::apply::{ApplyRequest, declare};
 use crate::certs::generate::{self, CertsDestination, CertsRequest, GenError};
 use crate::certs::key_copies;
 use crate::certs::on_host::ExpiryThreshold;
 use crate::hosts::etcd_service;
-use crate::new_host::{self, EtcdProgram};
-use crate::{Cluster, ObserveError};
+use crate::{Cluster, ObserveError, new_host};
 
 /// Reads the hosts of an external etcd.
 pub(in crate::apply) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
@@ -80,61 +73,6 @@ pub(in crate::apply) fn add_preparations(
     Ok(releases)
 }
 
-/// A phase of a creation that concerns only etcd.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::apply) enum EtcdPhase {
-    Declare,
-    Certificates,
-    External(external_etcd::Part),
-}
-
-impl EtcdPhase {
-    /// An external etcd has three phases, so that no rollback takes its files away once it has data.
-    pub(in crate::apply) const ALL: [Self; 5] = [
-        Self::Declare,
-        Self::Certificates,
-        Self::External(external_etcd::Part::Files),
-        Self::External(external_etcd::Part::Start),
-        Self::External(external_etcd::Part::Verify),
-    ];
-
-    /// A prediction is made before the earlier phases have run, and is never applied.
-    pub(in crate::apply) fn plan(
-        self,
-        request: &ApplyRequest,
-        masters: Option<&ClusterNodes>,
-        external: &[EtcdHost],
-        is_prediction: bool,
-    ) -> Result<(Plan, Context), ObserveError> {
-        let mut authority = None;
-        let mut access = None;
-        let (headline, mut plan) = match self {
-            Self::Declare => ("complete the cluster file", stage::declare(request)),
-            Self::Certificates => {
-                let plan;
-                (plan, authority) = certificates(request, masters, external)?;
-                ("issue etcd's certificates", plan)
-            }
-            Self::External(part) => {
-                if part == external_etcd::Part::Verify && !is_prediction {
-                    access = Some(request.etcd()?);
-                }
-                let steps = external_etcd::plan(&request.spec, external, part)?;
-                (part.headline(), of_steps(steps))
-            }
-        };
-        plan.headline = headline.to_owned();
-        let program = request.add.program.as_ref();
-        let context = Context {
-            authority,
-            access,
-            packages: program.map(EtcdProgram::contents).unwrap_or_default(),
-            ..request.context_for(&plan)
-        };
-        Ok((plan, context))
-    }
-}
-
 /// Observes what `certs gen` needs to give these nodes the certificates that they lack.
 pub(in crate::apply) fn observe_certificates(
     request: &ApplyRequest,
@@ -160,75 +98,59 @@ pub(in crate::apply) fn observe_certificates(
     Ok((certs, found))
 }
 
-/// Plans `certs gen` for the first master and the external members.
-pub(in crate::apply) fn certificates(
-    request: &ApplyRequest,
-    masters: Option<&ClusterNodes>,
-    external: &[EtcdHost],
-) -> Result<(Plan, Option<CertificateAuthority>), ObserveError> {
-    let mut spec = request.spec.clone();
-    if let Some(facts) = masters {
-        add_etcd_names(&mut spec, facts);
-    }
-    let own = own_hosts(&spec, external)?
-        .iter()
-        .map(|host| host.member.name.clone());
-    let nodes = own.chain(masters.map(|facts| facts.source.clone()));
-    let (certs, mut found) = observe_certificates(request, &spec, nodes.collect())?;
-    // A CA that the file names is never made, except where `apply` itself has said it would be.
-    let is_default = |first: &&MemberSpec| spec.pki.ca == Some(declare::ca_of(&spec, first));
-    let is_first = !found.observed.has_ca_certificate && external.iter().all(|it| !it.has_data);
-    if let Some(holder) = spec
-        .etcd_members()
-        .next()
-        .filter(|it| is_first && is_default(it))
-    {
-        found.observed.ca = CaState::Absent;
-        let nodes = found.observed.nodes.iter_mut();
-        nodes
-            .filter(|it| it.name == holder.name)
-            .for_each(|it| it.has_ca = Ok(true));
-    }
-    Ok((generate::plan(&certs, &found.observed)?, found.authority))
+/// Returns an inventory of bare hosts, with these hosts of an external etcd.
+pub(in crate::apply) fn inventory(request: &ApplyRequest, external: &[EtcdHost]) -> Inventory {
+    let spec = &request.spec;
+    let first = spec.etcd_members().next();
+    let mut inventory = request.empty_inventory();
+    inventory.bare_hosts = Fact::Known(BareHosts {
+        external: external.to_vec(),
+        has_default_ca: first.is_some_and(|first| spec.pki.ca == Some(declare::ca_of(spec, first))),
+        keys_in_etcd: Fact::Absent,
+        ..BareHosts::default()
+    });
+    inventory
 }
 
-/// Refuses an external etcd that holds a cluster's objects: with a new CA and new keys, none of its
-/// nodes, tokens and encrypted Secrets would work.
-pub(super) async fn ensure_unused(
+pub(super) fn external_hosts(inventory: &Inventory) -> &[EtcdHost] {
+    inventory
+        .bare_hosts
+        .known()
+        .map_or(&[], |hosts| &hosts.external)
+}
+
+/// Adds the certificates of the first master and of the external members. Returns the CA, if it exists.
+pub(in crate::apply) fn add_certificates(
     request: &ApplyRequest,
-    bare: &Bare,
-    is_prediction: bool,
+    inventory: &mut Inventory,
+) -> Result<Option<CertificateAuthority>, ObserveError> {
+    let (spec, nodes) = certificate_holders(
+        &request.spec,
+        inventory.nodes.known(),
+        external_hosts(inventory),
+    )?;
+    let (_, found) = observe_certificates(request, &request.spec.with_spec(spec), nodes)?;
+    inventory.issuance = Fact::Known(found.observed);
+    Ok(found.authority)
+}
+
+/// Counts the keys of Kubernetes in an external etcd, unless they are those of an earlier run.
+pub(super) async fn add_keys(
+    request: &ApplyRequest,
+    inventory: &mut Inventory,
 ) -> Result<(), ObserveError> {
-    let mut hosts = bare.external.iter();
-    let Some(host) = hosts.find(|it| !bare.is_resumed && (it.has_data || !is_prediction)) else {
+    let (Some(cluster), Some(hosts)) = (
+        inventory.new_cluster.known(),
+        inventory.bare_hosts.known_mut(),
+    ) else {
         return Ok(());
     };
-    let prefix = bare.config.cluster.apiserver_flag("etcd-prefix");
-    let prefix = format!(
-        "{}/",
-        prefix
-            .as_deref()
-            .unwrap_or("/registry")
-            .trim_end_matches('/')
-    );
-    let count = async || {
-        let mut keys = 0;
-        for member in connect_all(&request.etcd()?).await?.iter().take(1) {
-            keys += member
-                .count_at(&prefix, member.linearizable_read().await?)
-                .await?;
-        }
-        Ok::<_, ObserveError>(keys)
-    };
-    match count().await {
-        Ok(0) => Ok(()),
-        Ok(keys) => Err(has_cluster(
-            &host.member.name,
-            &format!("has {keys} keys below {prefix}"),
-        )
-        .into()),
-        // An earlier run was killed before all members had started. It is asked again after that.
-        Err(_) if is_prediction && !own_hosts(&request.spec, &bare.external)?.is_empty() => Ok(()),
-        Err(error) => Err(error),
+    if cluster.is_resumed || hosts.external.is_empty() {
+        return Ok(());
     }
+    if let Some(member) = connect_all(&request.etcd()?).await?.first() {
+        let revision = member.linearizable_read().await?;
+        hosts.keys_in_etcd = Fact::Known(member.count_at(&key_prefix(cluster), revision).await?);
+    }
+    Ok(())
 }

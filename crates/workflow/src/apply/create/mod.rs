@@ -1,108 +1,125 @@
-//! Creates a cluster on bare hosts: etcd and the first master. The other nodes then join it as they
-//! would join any cluster.
+//! Creates a cluster on bare hosts: its etcd, and its first master if it has masters.
 //!
 //! Masters that were all reinstalled need a restore, not a new cluster beside their workers.
 
 pub(super) mod etcd;
 pub(super) mod observe;
 
-use etcd::EtcdPhase;
 use etcdha_engine::{Context, Events};
-use etcdha_inventory::nodes::Missing;
-use etcdha_planner::commands::apply::stage::of_steps;
+use etcdha_inventory::Inventory;
+use etcdha_inventory::node_setup::SetupPart;
+use etcdha_planner::commands::apply::creation::{self, Phase};
+use etcdha_planner::commands::apply::external_etcd::{Part, own_hosts};
 use etcdha_planner::commands::apply::still_used::Servers;
-use etcdha_planner::commands::apply::{addons, create, hosts, join};
-use etcdha_steps::{Action, InitFiles, InitPart, KubeadmInit, Plan, Step, Transient};
+use etcdha_planner::commands::apply::{front_end, hosts};
+use etcdha_planner::simulator::predict;
+use etcdha_steps::{Plan, Step};
 use observe::Bare;
 
-use super::{ApplyRequest, check_hosts, http_proxy, stage};
+use super::{ApplyRequest, check_hosts, setup};
 use crate::ObserveError;
-use crate::frontend::proxy;
+use crate::new_host::EtcdProgram;
 use crate::receipts::APPLY;
 use crate::run::phases::{self, Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
 
 pub(super) use observe::is_due;
 
-/// The phases up to the first apiserver, planned.
-pub(super) struct Creation {
+/// The phases of a creation, planned.
+pub struct Creation {
     /// Their steps, and an outline of what follows.
     pub(super) plan: Plan,
     request: ApplyRequest,
-    bare: Bare,
+    /// The hosts as they were before the first phase.
+    bare: Inventory,
     phases: Vec<(Phase, Plan)>,
     later: Vec<Step>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    Packages,
-    Preflight,
-    Prepare,
-    Etcd(EtcdPhase),
-    Ca,
-    Init,
-}
-
-fn all_phases() -> impl Iterator<Item = Phase> {
-    [Phase::Packages, Phase::Preflight, Phase::Prepare]
-        .into_iter()
-        .chain(EtcdPhase::ALL.map(Phase::Etcd))
-        .chain([Phase::Ca, Phase::Init])
-}
-
 impl Creation {
-    pub(super) async fn plan(request: ApplyRequest) -> Result<Self, ObserveError> {
+    /// Checks the hosts of a cluster with masters, and plans its creation.
+    pub(super) async fn with_masters(request: ApplyRequest) -> Result<Self, ObserveError> {
         let bare = observe::observe(&request)?;
         if !bare.is_resumed {
-            let inventory = Box::pin(check_hosts::survey(
+            let mut inventory = Box::pin(check_hosts::survey(
                 &request,
                 &bare.facts,
                 Servers::Declared,
             ))
             .await?;
             hosts::check(&request.planning(), &inventory)?;
-            proxy::check(&request.spec, &bare.facts.names())?;
+            check_hosts::add_proxies(&request, &mut inventory)?;
+            front_end::check_proxies(&inventory)?;
         }
-        let mut phases = Vec::new();
-        for phase in all_phases() {
-            let (plan, _) = Box::pin(phase.plan(&request, &bare, true)).await?;
-            phases.push((phase, plan));
-        }
-        let mut plan = Plan {
-            command: APPLY.to_owned(),
-            notes: bare.notes.clone(),
-            ..Plan::default()
-        };
-        for (_, phase) in &phases {
-            plan.append_phase(phase.clone());
-        }
-        if let Some(path) = &request.spec.kubeadm.config {
-            let path = path.display();
+        let inventory = bare.inventory(&request);
+        let (mut creation, after) = Box::pin(Self::plan(request, inventory)).await?;
+        let plan = &mut creation.plan;
+        plan.notes.splice(0..0, bare.notes);
+        if let Some(path) = &creation.request.spec.kubeadm.config {
             plan.differences.push(format!(
-                "kubeadm gets {path}, merged with the cluster file."
+                "kubeadm gets {}, merged with the cluster file.",
+                path.display()
             ));
             for setting in bare.config.settings() {
                 plan.add_detail(setting);
             }
         }
         let first_outlined = plan.steps.len();
-        plan.append_phase(outline(&request, &bare)?);
-        let later = plan.steps[first_outlined..].to_vec();
-        if !later.is_empty() {
+        plan.append_phase(creation::outline(&creation.request.planning(), &after)?);
+        creation.later = plan.steps[first_outlined..].to_vec();
+        if !creation.later.is_empty() {
             plan.add_detail(format!(
                 "The steps from {} on are an outline. They are planned once {} serves.",
                 first_outlined + 1,
                 bare.facts.source
             ));
         }
-        Ok(Self {
-            plan,
+        Ok(creation)
+    }
+
+    /// Plans each phase on what the earlier ones are going to leave. Returns that for the last one, too.
+    pub(super) async fn plan(
+        request: ApplyRequest,
+        bare: Inventory,
+    ) -> Result<(Self, Inventory), ObserveError> {
+        let all = creation::phases(&request.spec);
+        let mut inventory = bare.clone();
+        setup::add(
+            &request,
+            &Vec::from_iter(all.iter().flat_map(|phase| phase.needs()).copied()),
+            &mut inventory,
+        )?;
+        if all.contains(&Phase::Certificates) {
+            etcd::add_certificates(&request, &mut inventory)?;
+        }
+        let external = etcd::external_hosts(&bare);
+        if external.iter().any(|host| host.has_data) {
+            let counted = Box::pin(etcd::add_keys(&request, &mut inventory)).await;
+            // An earlier run may have been killed before all members had started. They are asked again
+            // when they have.
+            if own_hosts(&request.spec, external)?.is_empty() {
+                counted?;
+            }
+        }
+        let mut whole = Plan {
+            command: APPLY.to_owned(),
+            ..Plan::default()
+        };
+        let mut phases = Vec::new();
+        for phase in all {
+            let plan = phase.plan(&request.planning(), &inventory)?;
+            inventory = predict(inventory, &plan.steps);
+            whole.append_phase(plan.clone());
+            phases.push((phase, plan));
+        }
+        let creation = Self {
+            plan: whole,
             request,
             bare,
             phases,
-            later,
-        })
+            later: Vec::new(),
+        };
+        Ok((creation, inventory))
     }
 
     /// Applies the phases, and returns the request for the rest of the run.
@@ -130,7 +147,31 @@ impl phases::Phase for Phase {
     type Summary = ();
 
     async fn plan_now(&self, creation: &Creation) -> Result<PlannedPhase<()>, ObserveError> {
-        let (plan, context) = Box::pin(self.plan(&creation.request, &creation.bare, false)).await?;
+        let request = &creation.request;
+        let mut inventory = creation.bare.clone();
+        setup::add(request, self.needs(), &mut inventory)?;
+        let mut authority = None;
+        let mut access = None;
+        match self {
+            Self::Certificates => authority = etcd::add_certificates(request, &mut inventory)?,
+            Self::External(Part::Verify) => access = Some(request.etcd()?),
+            Self::Ca => Box::pin(etcd::add_keys(request, &mut inventory)).await?,
+            _ => {}
+        }
+        let plan = self.plan(&request.planning(), &inventory)?;
+        let mut context = Context {
+            authority,
+            access,
+            ..request.context_for(&plan)
+        };
+        if let Self::External(_) = self {
+            context.packages = request
+                .add
+                .program
+                .as_ref()
+                .map(EtcdProgram::contents)
+                .unwrap_or_default();
+        }
         Ok(PlannedPhase::new(plan, context))
     }
 
@@ -139,99 +180,9 @@ impl phases::Phase for Phase {
     }
 }
 
-impl Phase {
-    /// A prediction is made before the earlier phases have run, and is never applied.
-    async fn plan(
-        self,
-        request: &ApplyRequest,
-        bare: &Bare,
-        is_prediction: bool,
-    ) -> Result<(Plan, Context), ObserveError> {
-        let (spec, facts) = (&request.spec, &bare.facts);
-        let (headline, mut plan) = match self {
-            Self::Packages => ("install the packages", stage::packages(request, facts)?),
-            Self::Preflight => {
-                let mut steps = join::preflight(&request.planning(), facts);
-                steps.retain(|_| !bare.is_resumed);
-                ("check the masters", of_steps(steps))
-            }
-            Self::Prepare => {
-                let mut plan = stage::prepare(spec, facts)?;
-                plan.steps.extend(http_proxy::plan(spec, facts)?);
-                ("prepare the hosts", plan)
-            }
-            Self::Etcd(phase) => {
-                return phase.plan(request, Some(facts), &bare.external, is_prediction);
-            }
-            Self::Ca => {
-                etcd::ensure_unused(request, bare, is_prediction).await?;
-                let step = init(bare, InitPart::Ca);
-                ("make the cluster's CA", of_steps(vec![step]))
-            }
-            Self::Init => {
-                // The first master needs only its own part of the front end.
-                let mut plan = stage::frontend(spec, facts, &[])?;
-                plan.steps.push(init(bare, InitPart::Cluster).independent());
-                ("install the front end and create the cluster", plan)
-            }
-        };
-        plan.headline = headline.to_owned();
-        let context = request.context_for(&plan);
-        Ok((plan, context))
-    }
-}
-
-fn init(bare: &Bare, part: InitPart) -> Step {
-    let files = InitFiles {
-        config: bare.config.text(),
-        etcd: bare.first_member.clone(),
-        patches: Vec::new(),
-    };
-    let init = KubeadmInit {
-        part,
-        ignored_checks: Vec::new(),
-        certificates_dir: bare.facts.kubeadm.config.certificates_dir().to_owned(),
-        files: Transient::new(files),
-    };
-    Step::new(&bare.facts.source, Action::KubeadmInit(init))
-}
-
-/// The main steps by which the other nodes join.
+/// Returns the main steps by which the other nodes are going to join the first master.
 pub(super) fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
-    let mut facts = bare.facts.clone();
-    facts.nodes.retain(|node| node.member.name != facts.source);
-    for node in facts.nodes.iter().filter(|it| it.is_new_master()) {
-        let missing = Missing {
-            files: facts.kubeadm.config.shared_keys(),
-            ..Missing::default()
-        };
-        facts.newcomers.expect_missing(&node.member.name, missing);
-    }
-    let phases = [
-        ("join the nodes", join::nodes(&request.planning(), &facts)),
-        (
-            "add the other etcd members",
-            create::growth(&request.planning(), &facts),
-        ),
-        (
-            "start the new control planes",
-            join::control_planes(&request.planning(), &facts),
-        ),
-        (
-            "start the proxies",
-            proxy::plan(&request.spec, &bare.facts.names())?.services,
-        ),
-        (
-            "apply the add-ons",
-            addons::plan(&request.planning(), &facts),
-        ),
-    ];
-    let mut outline = Plan::default();
-    for (headline, steps) in phases {
-        outline.append_phase(Plan {
-            headline: headline.to_owned(),
-            ..of_steps(steps)
-        });
-    }
-    Ok(outline)
+    let mut inventory = bare.inventory(request);
+    setup::add(request, &[SetupPart::Proxies], &mut inventory)?;
+    Ok(creation::outline(&request.planning(), &inventory)?)
 }

@@ -3,29 +3,27 @@
 use std::path::Path;
 
 use etcdha_host::{parallel_map, stat};
-use etcdha_inventory::Fact;
 use etcdha_inventory::nodes::{
-    BareHosts, ClusterNodes, EtcdHost, KubeProxyFacts, KubeadmFacts, NODE_CA, Newcomers, NodeFacts,
-    is_node,
+    AbsentFacts, BareHosts, ClusterNodes, EtcdHost, KubeProxyFacts, KubeadmFacts, NODE_CA,
+    NewCluster, Newcomers, NodeFacts, is_node,
 };
-use etcdha_manifest::kubeadm::component::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
-use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi, UserConfig};
+use etcdha_inventory::{Fact, Inventory};
+use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
 use etcdha_model::host::DataDirState;
-use etcdha_model::request::Query;
-use etcdha_model::{ClusterSpec, KubernetesVersion, MemberSpec, RefusalId, Topology, advice};
+use etcdha_model::{MemberSpec, Topology};
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
-use etcdha_planner::commands::apply::preflight::check_programs;
+use etcdha_planner::commands::apply::first_master::{
+    configuration, ensure_flex_volume_dir, ensure_has_files, first_master, needed_files,
+};
 use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_steps::{FirstMember, KubeadmInit, Plan};
 use serde_json::Value;
 
 use super::etcd;
-use crate::apply::inputs::unusable_config;
 use crate::apply::observe::{etcd_hosts, observe_node};
 use crate::apply::{ApplyRequest, absent, check_hosts, preflight, shared_files};
-use crate::kubeadm::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
-use crate::{Cluster, ObserveError, Refusal};
+use crate::{Cluster, ObserveError};
 
 /// Hosts without a cluster.
 pub(in crate::apply) struct Bare {
@@ -53,28 +51,13 @@ pub(in crate::apply) fn is_due(
             return Ok(false);
         }
     }
-    if let Some(member) = skipped.first() {
-        let what = format!(
-            "{} can't be reached by ssh, and may have a cluster",
-            member.name
-        );
-        return Err(Refusal::new(
-            RefusalId::HostRootMissing,
-            what,
-            advice!("{} says why", Query::CheckNodes),
-        )
-        .into());
-    }
+    planner::create::ensure_all_seen(skipped)?;
     Ok(true)
 }
 
 pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     let spec = &request.spec;
-    let first = spec.control_planes().next().ok_or_else(|| {
-        let what = "the cluster file has no master";
-        let fix = "give a member the role control-plane";
-        Refusal::new(RefusalId::NoControlPlaneMembers, what, fix)
-    })?;
+    let first = first_master(spec)?;
     let node = spec.node(first);
     let is_resumed = stat::exists(node.path(KubeadmInit::UNFINISHED))?;
     let ca = node.read(Path::new(NODE_CA))?.unwrap_or_default();
@@ -96,8 +79,19 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     )?;
     let facts = expected_facts(spec, first, nodes, &config, api)?;
     planner::preflight::check_nodes(&facts)?;
-    ensure_named_files(spec, first, &config)?;
-    ensure_flex_volume_dir(spec, first, &config)?;
+    let mut lacking = Vec::new();
+    for path in needed_files(&config) {
+        if !stat::exists(node.path(&path))? {
+            lacking.push(path);
+        }
+    }
+    ensure_has_files(&first.name, &lacking)?;
+    let flex_volumes = config.cluster.flex_volume_dir();
+    ensure_flex_volume_dir(
+        &first.name,
+        &flex_volumes,
+        shared_files::can_have(&node, &flex_volumes)?,
+    )?;
     Ok(Bare {
         facts,
         config,
@@ -183,86 +177,24 @@ fn observe_hosts(
             hosts.with_data.push(master.name.clone());
         }
     }
-    for member in &spec.absent {
-        if absent::observe(request, member, &[], None)?.has_joined() {
-            hosts.still_joined.push(member.name.clone());
-        }
-    }
+    let absent = absent::without_kubernetes(request)?.into_iter();
+    hosts.still_joined = absent
+        .filter(AbsentFacts::has_joined)
+        .map(|node| node.member.name)
+        .collect();
     Ok(hosts)
 }
 
-/// Without a declared release, kubeadm would ask the internet for the latest.
-pub(in crate::apply) fn configuration(
-    mut spec: ClusterSpec,
-    user: &UserConfig,
-    first: &MemberSpec,
-    installed: [Option<KubernetesVersion>; 2],
-) -> Result<(InitConfig, KubeadmApi, Vec<String>), ObserveError> {
-    let [kubeadm, _] = installed.clone();
-    let declared = spec.kubernetes.version.take().or_else(|| user.version());
-    spec.kubernetes.version = declared.or(kubeadm);
-    check_programs(first, installed, spec.kubernetes.version.as_ref())?;
-    let rendered = render_kubeadm_config(&KubeadmRequest {
-        spec: &spec,
-        kind: KubeadmKind::Init,
-        api: user.api(),
-        node: Some(&first.name),
-    });
-    let unusable = |why: String| unusable_config(&spec, &why);
-    let rendered = rendered.map_err(|error| unusable(error.to_string()))?;
-    if rendered.api < KubeadmApi::V1beta3 {
-        return Err(
-            unusable("creating a cluster takes v1beta3, from Kubernetes 1.22".into()).into(),
-        );
+impl Bare {
+    /// Returns an inventory with these facts.
+    pub(in crate::apply) fn inventory(&self, request: &ApplyRequest) -> Inventory {
+        let mut inventory = etcd::inventory(request, &self.external);
+        inventory.nodes = Fact::Known(self.facts.clone());
+        inventory.new_cluster = Fact::Known(NewCluster {
+            config: self.config.clone(),
+            first_member: self.first_member.clone(),
+            is_resumed: self.is_resumed,
+        });
+        inventory
     }
-    let config = InitConfig::new(user, &rendered.text, &spec).map_err(unusable)?;
-    let mut notes = config.cluster.skipped.clone();
-    if spec.pki.leaf_validity.is_some() && rendered.api < KubeadmApi::V1beta4 {
-        let note = "pki.leafValidity holds only for etcd: kubeadm takes it from v1beta4 on.";
-        notes.push(note.to_owned());
-    }
-    Ok((config, rendered.api, notes))
-}
-
-/// Without them the apiserver would crash, and kubeadm would say so only after minutes.
-fn ensure_named_files(
-    spec: &Cluster,
-    first: &MemberSpec,
-    config: &InitConfig,
-) -> Result<(), ObserveError> {
-    let generated = config.cluster.shared_keys();
-    for file in config.cluster.named_files() {
-        let is_kubeconfig = file.path.parent() == Path::new(ADMIN_CONF).parent()
-            && file.path.extension().is_some_and(|it| it == "conf");
-        let is_made = is_kubeconfig || generated.contains(&file.path);
-        if !is_made && !stat::exists(spec.node(first).path(&file.path))? {
-            let what = format!(
-                "{} has no {}, which a flag names",
-                first.name,
-                file.path.display()
-            );
-            let fix = "put it there; etcdha copies it to the other masters";
-            return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
-        }
-    }
-    Ok(())
-}
-
-/// Without that directory, the kubelet would never start the controller manager.
-fn ensure_flex_volume_dir(
-    spec: &Cluster,
-    first: &MemberSpec,
-    config: &InitConfig,
-) -> Result<(), ObserveError> {
-    let path = config.cluster.flex_volume_dir();
-    if shared_files::can_have(&spec.node(first), &path)? {
-        return Ok(());
-    }
-    let (name, path) = (&first.name, path.display());
-    let what = format!("the controller manager needs {path}, which is read-only on {name}");
-    let fix = format!(
-        "in the file under kubeadm.config, set {FLEX_VOLUME_FLAG} in controllerManager.extraArgs \
-         to {WRITABLE_FLEX_VOLUME_DIR}"
-    );
-    Err(Refusal::new(RefusalId::HostUnexpected, what, fix).into())
 }

@@ -9,14 +9,14 @@ use etcdha_host::{kubeadm, probe, stat};
 use etcdha_inventory::nodes::{ClusterNodes, Missing, Model, NewHost, NodeFacts};
 use etcdha_manifest::kubeadm::NewMaster;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
-use etcdha_model::RefusalId;
 use etcdha_model::systemd::Service;
 use etcdha_planner::commands::apply::join;
+use etcdha_planner::commands::apply::masters::rendered_pods;
 use etcdha_planner::commands::apply::newcomers::kubelet::named_paths;
 
+use crate::ObserveError;
 use crate::apply::{ApplyRequest, shared_files};
 use crate::hosts::kubelet;
-use crate::{ObserveError, Refusal};
 
 /// kubeadm looks for a runtime unless it is given one, and rendering needs none.
 const UNUSED_SOCKET: &str = "unix:///run/unused.sock";
@@ -35,7 +35,7 @@ pub(super) fn observe<'a>(
         service: Service::default(),
         lacking_paths: BTreeSet::new(),
         rendered: None,
-        missing: Missing::default(),
+        missing: Ok(Missing::default()),
         moves_flex_volumes: false,
     };
     if !facts.has_joined() {
@@ -78,21 +78,8 @@ pub(in crate::apply) fn render(
         ..join::new_master(&planning, cluster, facts)
     };
     let config = cluster.kubeadm.config.for_rendering(&master);
-    let unusable = |why: String| {
-        let name = &renderer.name;
-        let why = etcdha_model::without_credentials(&why);
-        let what =
-            format!("kubeadm on {name} can't write a control plane from kubeadm-config: {why}");
-        let fix = "correct that: kubectl -n kube-system edit configmap kubeadm-config";
-        Refusal::new(RefusalId::KubeadmConfigUnusable, what, fix)
-    };
     let paths = Component::ALL.map(Component::manifest);
     let manifests = kubeadm::render_control_plane(&renderer.host, &config, &paths);
-    let manifests = manifests.map_err(|error| unusable(format!("{error}: {}", error.source)))?;
-    let mut pods = Vec::new();
-    for (component, manifest) in Component::ALL.into_iter().zip(manifests) {
-        let pod = ComponentPod::parse(component, &manifest);
-        pods.push(pod.map_err(|error| unusable(error.to_string()))?);
-    }
-    Ok(pods)
+    let manifests = manifests.map_err(|error| format!("{error}: {}", error.source));
+    Ok(rendered_pods(&renderer.name, manifests)?)
 }

@@ -7,7 +7,6 @@ use etcdha_host::parallel_map;
 use etcdha_inventory::nodes::{ClusterNodes, Newcomers};
 use etcdha_planner::commands::apply::newcomers::compare;
 pub(super) use host::render;
-pub(super) use model::read_pod;
 
 use super::ApplyRequest;
 use crate::ObserveError;

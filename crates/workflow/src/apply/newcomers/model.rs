@@ -10,20 +10,14 @@ use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::backup_files::{KUBELET_FLAGS, is_foreign_manifest};
 use etcdha_inventory::nodes::{ClusterNodes, Model, NodeFacts, SharedFiles};
 use etcdha_manifest::kubeadm::KubeletConfiguration;
-use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
-use etcdha_manifest::patch::{Edit, patch};
-use etcdha_model::request::{Backup, WorkflowRequest};
-use etcdha_model::{KubernetesVersion, RefusalId, advice, file_text};
-use etcdha_planner::member_files::MANIFEST_MODE;
-use etcdha_steps::{Action, FileExpectation, Step, WaitLease, WriteFile};
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_planner::commands::apply::facts::no_apiserver;
+use etcdha_planner::commands::apply::masters;
 
-use crate::apply::observe::{self, no_apiserver};
-use crate::apply::{ApplyRequest, shared_files};
+use crate::ObserveError;
+use crate::apply::{ApplyRequest, observe, shared_files};
+use crate::hosts::components::{self, read_pod};
 use crate::hosts::kubelet;
-use crate::{ObserveError, Refusal};
-
-/// Longest wait for a component that has restarted to renew its lease, in seconds.
-const ELECTION_TIMEOUT: u64 = 180;
 
 pub(super) async fn observe(
     request: &ApplyRequest,
@@ -31,7 +25,7 @@ pub(super) async fn observe(
 ) -> Result<Model, ObserveError> {
     let access = &observe::access(request, facts)?;
     let spec = &request.spec;
-    let master = choose(facts)?;
+    let master = masters::choose_model(facts)?;
     let unanswered = |error: ApiError| no_apiserver(&[error.to_string()]);
     let mut model = Model {
         member: master.member.clone(),
@@ -68,10 +62,16 @@ pub(super) async fn observe(
     }
     read_host(&mut model, &node, facts, request.is_continued)?;
     model.files = shared_files::list(spec, &node, &facts.kubeadm.config, &model.pods)?;
+    masters::ensure_has_keys(&node.name, &model.files)?;
     for master in facts.masters().filter(|master| master.is_marked()) {
         let node = spec.node(&master.member);
-        ensure_same_release(&node, facts)?;
-        model.elections.extend(elections(&node, facts)?);
+        let [apiserver, controller_manager, scheduler] =
+            Component::ALL.map(|component| components::observe(&node, component));
+        masters::ensure_same_release(&apiserver?, facts)?;
+        model.elections.extend(masters::elections(
+            &[controller_manager?, scheduler?],
+            facts,
+        )?);
     }
     Ok(model)
 }
@@ -93,11 +93,11 @@ fn read_host(
     is_continued: bool,
 ) -> Result<(), ObserveError> {
     for component in Component::ALL {
-        let (pod, _) = read_pod(node, component)?;
+        let found = components::observe(node, component)?;
         if facts.masters().any(NodeFacts::is_new_master) {
-            ensure_runs_as_written(node, &pod, is_continued)?;
+            masters::ensure_runs_as_written(&found, is_continued)?;
         }
-        model.pods.push(pod);
+        model.pods.push(masters::pod_of(&found)?);
     }
     let in_kubelet = model.kubelet.flags.values().flatten();
     let in_kubelet = in_kubelet.filter_map(|value| value.parse().ok());
@@ -113,22 +113,6 @@ fn read_host(
     model.other_manifests = node.manifests(Path::new(MANIFEST_DIR))?;
     model.other_manifests.retain(|it| is_foreign_manifest(it));
     Ok(())
-}
-/// The source serves, so it is preferred. It may be a new master that a killed run has left.
-fn choose(facts: &ClusterNodes) -> Result<&NodeFacts, Refusal> {
-    let masters = facts
-        .masters()
-        .filter(|master| !master.manifests.contains(&false));
-    let best =
-        masters.min_by_key(|master| (!master.is_marked(), master.member.name != facts.source));
-    best.ok_or_else(|| {
-        let what = format!("{} lacks a manifest of its control plane", facts.source);
-        let fix = advice!(
-            "put it back: {}",
-            WorkflowRequest::RestoreFiles(Some(Backup::with_files()))
-        );
-        Refusal::new(RefusalId::HostUnexpected, what, fix)
-    })
 }
 
 /// Before 1.24, the ConfigMap's name ends with the minor release.
@@ -147,120 +131,4 @@ async fn shared_kubelet(
         }
     }
     Ok(KubeletConfiguration::default())
-}
-
-/// Reads a component's pod, and returns it with the text of its manifest.
-pub(in crate::apply) fn read_pod(
-    node: &Node,
-    component: Component,
-) -> Result<(ComponentPod, String), ObserveError> {
-    let path = component.manifest();
-    let bytes = node.read(Path::new(&path))?.unwrap_or_default();
-    let pod = ComponentPod::parse(component, &bytes).map_err(|error| {
-        let what = format!("{}: {path}: {error}", node.name);
-        let fix = "edit that file so that it starts the component as kubeadm's manifest does";
-        Refusal::new(RefusalId::HostUnexpected, what, fix)
-    })?;
-    Ok((pod, file_text(&bytes)))
-}
-
-/// A copy of the manifest in the same directory, such as `kube-apiserver.yaml.bak`, can keep the
-/// kubelet from ever starting an edited one. The edit is then untested, and must not be passed on.
-fn ensure_runs_as_written(
-    node: &Node,
-    pod: &ComponentPod,
-    is_continued: bool,
-) -> Result<(), ObserveError> {
-    let program = pod.component().name();
-    let mut stale = None;
-    for process in node.processes(program)? {
-        let running = flag_values(process.argv.iter().skip(1).map(String::as_str));
-        let mut names = running.keys().chain(pod.flags().keys());
-        let differing = names.find(|name| {
-            let written = pod.flags().get(*name);
-            // The kubelet expands variables.
-            let has_variable = written
-                .into_iter()
-                .flatten()
-                .any(|value| value.contains('$'));
-            // An interrupted run may just have switched the election on.
-            let is_own_edit = is_continued
-                && *name == "leader-elect"
-                && written.is_some()
-                && !pod.has_election_off();
-            !has_variable && !is_own_edit && written != running.get(*name)
-        });
-        match differing {
-            Some(name) => stale = Some(name.clone()),
-            None => return Ok(()),
-        }
-    }
-    let Some(flag) = stale else {
-        return Ok(());
-    };
-    let name = &node.name;
-    let what = format!("on {name}, the running {program} and its manifest differ in --{flag}");
-    let fix = format!(
-        "if the manifest was just edited, wait for the new pod; otherwise move its copies out of \
-         {MANIFEST_DIR}, and see journalctl -u kubelet on {name}"
-    );
-    Err(Refusal::new(RefusalId::HostUnexpected, what, fix).into())
-}
-
-fn ensure_same_release(node: &Node, facts: &ClusterNodes) -> Result<(), ObserveError> {
-    let (pod, _) = read_pod(node, Component::Apiserver)?;
-    let running = pod.images().next().and_then(KubernetesVersion::from_image);
-    if let Some((own, cluster)) = running.zip(facts.kubeadm.config.version())
-        && own.minor() != cluster.minor()
-    {
-        let what = format!(
-            "{} runs {own}, and new masters would run {cluster}",
-            node.name
-        );
-        let fix = "finish kubeadm upgrade on all masters first";
-        return Err(Refusal::new(RefusalId::ReleaseDiffers, what, fix).into());
-    }
-    Ok(())
-}
-
-/// Without election, the old master's scheduler and controllers would act beside the new leader's.
-fn elections(node: &Node, facts: &ClusterNodes) -> Result<Vec<Step>, ObserveError> {
-    let mut steps = Vec::new();
-    for component in [Component::ControllerManager, Component::Scheduler] {
-        let (pod, text) = read_pod(node, component)?;
-        if !pod.has_election_off() {
-            continue;
-        }
-        let program = component.name().to_owned();
-        let edit = Edit::SetFlag {
-            container: program.clone(),
-            name: "leader-elect".to_owned(),
-            value: "true".to_owned(),
-        };
-        let contents = patch(&text, &[edit]).map_err(|error| {
-            let what = format!(
-                "{program} on {} has --leader-elect=false: {error}",
-                node.name
-            );
-            let fix = format!("set it to true in {}", component.manifest());
-            Refusal::new(RefusalId::MasterNotReproducible, what, fix)
-        })?;
-        let write = WriteFile {
-            what: format!("--leader-elect=true for {program}"),
-            path: component.manifest().into(),
-            mode: MANIFEST_MODE,
-            contents,
-            expect: FileExpectation::of_text(&text),
-            starts: None,
-        };
-        let wait = WaitLease {
-            api: facts.api.clone(),
-            program,
-            node: None,
-            deadline_seconds: ELECTION_TIMEOUT,
-        };
-        let actions = [Action::WriteFile(write), Action::WaitLease(wait)];
-        steps.extend(actions.map(|action| Step::new(&node.name, action)));
-    }
-    Ok(steps)
 }

@@ -10,15 +10,17 @@ use etcdha_inventory::nodes::EtcdHost;
 use etcdha_inventory::rebuilding::FirstMaster;
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi, UserConfig};
 use etcdha_model::{KubernetesVersion, MemberSpec};
+use etcdha_planner::commands::apply::first_master::configuration;
+use etcdha_planner::commands::apply::inputs::unusable_config;
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
 use etcdha_planner::commands::apply::preflight::{check_nodes, ensure_nodes_trust_backup};
+use etcdha_planner::commands::apply::stage::Stage;
 use etcdha_planner::commands::restore::old_master::described_by;
 use etcdha_planner::commands::restore::rebuild::RebuildRequest;
 use etcdha_steps::{InitFiles, KubeadmInit, KubeadmJoin, Plan, Transient};
 
-use crate::apply::create::observe::{Bare, configuration, expected_facts, observe_nodes};
-use crate::apply::inputs::unusable_config;
-use crate::apply::{ApplyRequest, check_hosts, newcomers, preflight, stage};
+use crate::apply::create::observe::{Bare, expected_facts, observe_nodes};
+use crate::apply::{ApplyRequest, check_hosts, newcomers, phase, preflight};
 use crate::{Cluster, ObserveError};
 
 /// Observes the nodes, and prepares kubeadm's configuration for the first master, if that is bare.
@@ -79,14 +81,14 @@ pub(super) fn configure(
 }
 
 /// Plans the front ends that have to be there before the first control plane.
-pub(super) fn front_ends(spec: &Cluster, bare: &Bare) -> Result<Plan, ObserveError> {
+pub(super) fn front_ends(apply: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
     let mut facts = bare.facts.clone();
     // A worker that has a front end finds the new master through it at once. The others get theirs
     // later, when kube-proxy has been prepared for it.
     facts
         .nodes
         .retain(|node| !node.has_joined() || !node.frontend.is_empty());
-    stage::frontend(spec, &facts, &[])
+    phase::plan_for_nodes(&Stage::Frontend, apply, &facts)
 }
 
 /// Lets kubeadm on the first master render its pods, and returns the patches that make them `old`'s.

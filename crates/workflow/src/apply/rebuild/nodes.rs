@@ -9,6 +9,7 @@ use etcdha_clients::apiserver::{ApiAccess, ApiError, list_nodes};
 use etcdha_engine::Poll;
 use etcdha_inventory::rebuilding::RestoredNodes;
 use etcdha_model::request::{Query, WorkflowRequest};
+use etcdha_planner::commands::apply::facts::no_apiserver;
 use etcdha_planner::commands::apply::newcomers::successor::OldMaster;
 use etcdha_planner::commands::restore::rebuild::model_node;
 use etcdha_planner::credentials::ADMIN_CONF;
@@ -17,7 +18,7 @@ use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
 use crate::apiserver::api::Api;
-use crate::apply::observe::{find_source, no_apiserver};
+use crate::apply::observe::find_source;
 use crate::apply::{ApplyRequest, preflight};
 use crate::{Cluster, ObserveError, Refusal};
 

@@ -9,31 +9,33 @@ use std::time::Duration;
 use etcdha_clients::etcd::connect_all;
 use etcdha_engine::Poll;
 use etcdha_host::files::FileError;
-use etcdha_host::node::Node;
 use etcdha_host::{HostPath, interrupt, parallel_map};
+use etcdha_inventory::node_setup::JobHost;
 use etcdha_inventory::rebuilding::{KeptData, Rebuilding};
 use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_planner::commands::apply::create::check_etcd;
 use etcdha_planner::commands::apply::etcd_only::ensure_declared_release;
+use etcdha_planner::commands::apply::front_end::check_proxies;
 use etcdha_planner::commands::apply::hosts;
 use etcdha_planner::commands::apply::still_used::Servers;
 use etcdha_planner::commands::restore::rebuild::{
     Phase, Rebuild, RebuildRequest, check_backup, has_replaced_members, key_prefix, readable,
     restored_members,
 };
+use etcdha_planner::commands::schedule;
 use etcdha_planner::kubeadm_config::unread;
 use etcdha_steps::{Action, Step};
 use jiff::Timestamp;
 
 use super::{RebuildRun, first_master, nodes};
 use crate::apply::create::etcd;
-use crate::apply::newcomers::read_pod;
 use crate::apply::{ApplyRequest, check_hosts};
 use crate::collect::{observe_kubernetes, rebuilding};
-use crate::frontend::proxy;
-use crate::snapshot::{restore, schedule};
+use crate::hosts::components::read_pod;
+use crate::snapshot::restore;
+use crate::snapshot::schedule::find_installed;
 use crate::{Cluster, ObserveError};
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -70,8 +72,10 @@ impl RebuildRun {
         let bare = first_master::observe(&apply, &request, &inventory, &facts.external)?;
         if let Some(bare) = bare.as_ref().filter(|bare| !bare.is_resumed) {
             let survey = check_hosts::survey(&apply, &bare.facts, Servers::Declared);
-            hosts::check(&apply.planning(), &Box::pin(survey).await?)?;
-            proxy::check(spec, &bare.facts.names())?;
+            let mut surveyed = Box::pin(survey).await?;
+            hosts::check(&apply.planning(), &surveyed)?;
+            check_hosts::add_proxies(&apply, &mut surveyed)?;
+            check_proxies(&surveyed)?;
         }
         facts.first_master = bare
             .as_ref()
@@ -211,11 +215,10 @@ fn read_other_programs(
     Ok(())
 }
 
-fn for_jobs(
-    spec: &Cluster,
-    steps_of: fn(&Node) -> Result<Vec<Step>, FileError>,
-) -> Result<Vec<Step>, FileError> {
-    let found = parallel_map(spec.all_but_workers(), |it| steps_of(&spec.node(it)));
+fn for_jobs(spec: &Cluster, steps_of: fn(&JobHost) -> Vec<Step>) -> Result<Vec<Step>, FileError> {
+    let found = parallel_map(spec.all_but_workers(), |member| {
+        find_installed(&spec.node(member)).map(|host| steps_of(&host))
+    });
     Ok(found.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
 }
 

@@ -2,17 +2,16 @@
 //! steps need to run.
 
 use etcdha_engine::Context;
-use etcdha_inventory::Inventory;
+use etcdha_inventory::{Fact, Inventory};
+use etcdha_planner::commands::apply::creation;
 use etcdha_planner::commands::apply::external_etcd::Part;
-use etcdha_planner::commands::apply::join;
-use etcdha_planner::commands::apply::stage::of_steps;
 use etcdha_planner::commands::restore::rebuild::Phase;
 use etcdha_steps::Plan;
 
 use super::{RebuildRun, first_master};
 use crate::ObserveError;
 use crate::apply::create::etcd;
-use crate::apply::{http_proxy, stage};
+use crate::apply::setup;
 use crate::run::phases::{self, PlannedPhase};
 
 impl phases::Phase for Phase {
@@ -21,8 +20,12 @@ impl phases::Phase for Phase {
 
     async fn plan_now(&self, run: &RebuildRun) -> Result<PlannedPhase<()>, ObserveError> {
         if *self == Self::EtcdCertificates && run.rebuild.request.backup.etcd_ca().is_some() {
-            let masters = run.bare.as_ref().map(|bare| &bare.facts);
-            let (plan, authority) = etcd::certificates(&run.apply, masters, &run.facts.external)?;
+            let mut inventory = etcd::inventory(&run.apply, &run.facts.external);
+            if let Some(bare) = &run.bare {
+                inventory.nodes = Fact::Known(bare.facts.clone());
+            }
+            let authority = etcd::add_certificates(&run.apply, &mut inventory)?;
+            let plan = creation::Phase::Certificates.plan(&run.apply.planning(), &inventory)?;
             let mut planned = run.with_context(*self, plan);
             planned.context.authority = authority;
             return Ok(planned);
@@ -68,20 +71,16 @@ impl RebuildRun {
         let Some(bare) = &self.bare else {
             return Ok(None);
         };
-        Ok(Some(match phase {
-            Phase::Packages => stage::packages(apply, &bare.facts)?,
-            Phase::Preflight if !bare.is_resumed => {
-                of_steps(join::preflight(&apply.planning(), &bare.facts))
-            }
-            Phase::Prepare => {
-                let mut plan = stage::prepare(&apply.spec, &bare.facts)?;
-                plan.steps
-                    .extend(http_proxy::plan(&apply.spec, &bare.facts)?);
-                plan
-            }
-            Phase::FirstMaster => first_master::front_ends(&apply.spec, bare)?,
+        let shared = match phase {
+            Phase::Packages => creation::Phase::Packages,
+            Phase::Preflight => creation::Phase::Preflight,
+            Phase::Prepare => creation::Phase::Prepare,
+            Phase::FirstMaster => return first_master::front_ends(apply, bare).map(Some),
             _ => return Ok(None),
-        }))
+        };
+        let mut inventory = bare.inventory(apply);
+        setup::add(apply, shared.needs(), &mut inventory)?;
+        Ok(Some(shared.plan(&apply.planning(), &inventory)?))
     }
 
     fn with_context(&self, phase: Phase, mut plan: Plan) -> PlannedPhase<()> {

@@ -24,18 +24,19 @@ use etcdha_inventory::control_plane::{
 };
 use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, MANIFEST_DIR, Part};
-use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
 use etcdha_model::etcd::MemberView;
 use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_pki::inspect::{CertificateFacts, covers};
+use etcdha_planner::commands::apply::facts::named_server;
+use etcdha_planner::commands::frontend::files::{HEALTH, config_path};
 use futures_util::future::{join_all, try_join_all};
 use jiff::Timestamp;
 
 use super::Collector;
 use crate::Cluster;
 use crate::apiserver::api::Api;
-use crate::frontend::files::{HEALTH, config_path, installed_addresses};
+use crate::frontend::install::installed_addresses;
 use crate::frontend::proxy::stopped_units;
 use crate::hosts::files::kubeconfig_server;
 use crate::hosts::shared_address::is_only_holder;
@@ -309,26 +310,6 @@ fn workers_without_node(spec: &Cluster, nodes: &[ListedNode]) -> Vec<NodeName> {
     };
     let found = parallel_map(spec.workers().filter(is_unlisted), if_registration_is_lost);
     found.into_iter().flatten().collect()
-}
-
-/// The server in a ConfigMap's entry. kubeadm's own may have none.
-pub(crate) fn named_server(
-    spec: &ClusterSpec,
-    map: ConfigMap,
-    text: &str,
-) -> Result<Option<Endpoint>, String> {
-    if map != ConfigMap::KubeadmConfig {
-        return server_of(text.as_bytes())
-            .map(Some)
-            .map_err(|error| error.to_string());
-    }
-    let (configuration, _) = ClusterConfiguration::parse(text)?;
-    let parse = |text: &str| {
-        let with_port = |_| format!("{text}:{}", spec.apiserver.port).parse();
-        let endpoint: Result<Endpoint, _> = text.parse().or_else(with_port);
-        endpoint.map_err(|error| error.to_string())
-    };
-    configuration.endpoint().map(parse).transpose()
 }
 
 /// Returns the masters and workers whose hosts can be used, and records the others.

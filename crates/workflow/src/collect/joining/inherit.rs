@@ -1,5 +1,8 @@
 //! Finds the files from which a joining member's service is made, if another installer has set the
 //! cluster up: the host's own, and a running peer's for those that it lacks. Read-only.
+//!
+//! The member's name, URLs and certificates are then set by edits of those files. etcdha renders a
+//! unit only beside units of its own, or where no peer's files can be read.
 
 use std::path::{Path, PathBuf};
 

@@ -13,13 +13,13 @@ use etcdha_model::etcd::{ClusterError, Rejection};
 use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{Host, MemberId, MemberSpec, RefusalId};
 use etcdha_pki::CertificateAuthority;
+use etcdha_planner::commands::frontend::files::{CONFIG_DIR, CONFIG_FILE};
 use etcdha_planner::commands::update::no_ca;
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 use jiff::Timestamp;
 
 use super::certificates;
 use crate::certs::signer::{signer, trusted};
-use crate::frontend::files::{CONFIG_DIR, CONFIG_FILE};
 use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::files::kubeconfig_server;
 use crate::hosts::identity;
@@ -92,11 +92,10 @@ pub async fn observe(
                 return Err(no_ca(member, why).into());
             }
             if files.apiserver.is_some() {
-                moved.certificates.extend(certs::apiserver::with_host(
+                moved.certificates.extend(certs::servers::with_host(
                     spec,
                     member,
                     &Host::Ip(member.address),
-                    &[],
                 )?);
             }
             found.moves.push(moved);

@@ -69,7 +69,7 @@ pub async fn observe(
     let listed = update::listed(spec, member, &view);
     let kubeadm_address_moves = kubeadm_node::kubeadm_address_moves(request, member, listed)?;
     let apiserver_certificate = if kubeadm_address_moves {
-        certs::apiserver::with_host(spec, member, &Host::Ip(member.address), &[])?
+        certs::servers::with_host(spec, member, &Host::Ip(member.address))?
     } else {
         None
     };

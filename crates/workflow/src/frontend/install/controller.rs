@@ -6,9 +6,9 @@ use etcdha_balancer::controller;
 use etcdha_host::Hosts;
 use etcdha_host::node::Process;
 use etcdha_model::{Refusal, RefusalId};
+use etcdha_planner::commands::frontend::files::HEALTH;
 use tokio::time::{Instant, sleep};
 
-use crate::frontend::files::HEALTH;
 use crate::hosts::files::operator_node;
 
 /// The timeout for one query of the controller.

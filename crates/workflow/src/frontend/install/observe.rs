@@ -11,108 +11,39 @@ use etcdha_host::node::Node;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat, systemd, tcp};
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::node_setup::{FoundFile, FrontEndHost, KernelFacts, UnitFacts};
 use etcdha_manifest::frontend_job;
 use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{
-    ClusterSpec, Drains, Endpoint, Frontend, MemberSpec, NodeName, RealServer, VirtualService,
+    ClusterSpec, Drains, Frontend, NodeName, RealServer, VirtualService, decode_text,
+};
+use etcdha_planner::commands::frontend::files::{
+    CONFIG_DIR, FrontendKind, HEALTH, HOSTS, STATE_DIR, all_paths, config_path, unit_path,
+};
+use etcdha_planner::commands::frontend::install::{
+    InstallRequest, UNIT, cloud_init_template, kind_on,
 };
 use etcdha_steps::KUBELET_CONF;
 
-use super::InstallRequest;
-use super::deployment::Deployment;
-use crate::frontend::files::{
-    CONFIG_DIR, CONFIG_FILE, FrontendKind, HEALTH, HOSTS, STATE_DIR, all_paths, unit_path,
-};
+use crate::Cluster;
 use crate::frontend::local::{
     FrontendError, KernelChange, ServerOverrides, plan_change, plan_removals, probe_servers,
     without_refusing,
 };
 use crate::hosts::files::{if_readable, kubeconfig_server, operator_node};
-use crate::hosts::identity;
-use crate::hosts::program::{self, HostProgram};
+use crate::hosts::{identity, program};
 
 /// Where kubeadm puts the CA of the apiservers.
 const KUBERNETES_CA: &str = "/etc/kubernetes/pki/ca.crt";
-/// The unit's name, without its suffix.
-pub(super) const UNIT: &str = "etcdha-frontend";
 /// Timeout for probing a server.
 const TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A node and what is there.
-#[derive(Clone, Debug)]
-pub struct ObservedNode {
-    pub name: NodeName,
-    /// Its host; `None` if nothing is mounted at its root directory.
-    pub host: Option<Host>,
-    /// Files of any kind of front end, `/etc/hosts`, and cloud-init's template of that.
-    pub files: BTreeMap<PathBuf, FoundFile>,
-    /// The apiservers' CA as this node has it.
-    pub ca: Option<String>,
-    /// True if it has a client certificate and key for probes.
-    pub has_client: bool,
-    /// Whether the kernel modules include IPVS; `None` if no modules are installed.
-    pub has_ip_vs: Option<bool>,
-    /// True if it has a kube-apiserver manifest.
-    pub serves: bool,
-    /// True if lines of `/etc/hosts` that map the endpoint's name to a master may lose that name.
-    pub may_take_name: bool,
-    /// True if another node's apiserver accepts its connections. Tried only from the first master,
-    /// and only if no apiserver was found on the hosts.
-    pub reaches_apiserver: bool,
-    /// The server in its kubelet's kubeconfig, if that can be read.
-    pub kubelet_server: Option<Endpoint>,
-    /// True if its kubelet has joined a cluster.
-    pub has_joined: bool,
-    /// True if our directory exists but has no files left, which means that a removal was killed.
-    pub has_empty_dir: bool,
-    /// True if the state directory exists.
-    pub has_state: bool,
-    /// The state of the unit, if etcdha can control systemd there.
-    pub unit: Option<UnitFacts>,
-    /// The program of its unit, if it is to have one.
-    pub program: Option<(PathBuf, HostProgram)>,
-    /// True if its processes can be seen, which is not certain through a mount.
-    pub shows_processes: bool,
-    /// The kernel state, if the node is this host.
-    pub kernel: Option<KernelFacts>,
-}
-
-/// The state of the unit on a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UnitFacts {
-    /// True if it is running and enabled.
-    pub is_on: bool,
-}
-
-/// A file that is there.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FoundFile {
-    pub bytes: Vec<u8>,
-    /// Its permission bits.
-    pub mode: u32,
-}
-
-/// The state of this host's kernel.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KernelFacts {
-    /// How many operations are needed to set up the declared front end or, for a removal, to remove
-    /// it.
-    pub missing: usize,
-    /// True if a controller is running.
-    pub has_controller: bool,
-    /// The services in the kernel that are to be removed.
-    pub to_remove: Frontend,
-    /// Servers that were drained by hand here.
-    pub drains: Drains,
-}
 
 /// Inspects the nodes of the cluster file. Unselected nodes are included for their CA, if they pass
 /// the host identity check.
 ///
 /// # Errors
 /// Files that can't be read.
-pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError> {
-    let spec = &request.spec;
+pub fn observe(spec: &Cluster, request: &InstallRequest) -> Result<Vec<FrontEndHost>, FileError> {
     let is_selected = |name: &NodeName| request.nodes.is_empty() || request.nodes.contains(name);
     let hosts = parallel_map(&spec.members, |member| {
         let is_known = is_selected(&member.name) || identity::ensure(spec, [member]).is_ok();
@@ -123,7 +54,7 @@ pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError>
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
     let is_any_serving = nodes.iter().any(|node| node.serves);
     let completed = parallel_map(hosts.iter().zip(&nodes), |(host, node)| {
-        let kind = Deployment::of(request, node, &nodes).kind;
+        let kind = kind_on(request, node, &nodes);
         let mut node = node.clone();
         if !is_any_serving && hosts.len() < spec.members.len() {
             node.reaches_apiserver = first_master_reaches_another(spec, host)?;
@@ -203,23 +134,6 @@ pub fn observe_kernel_for_removal(
     Ok((facts, operations))
 }
 
-/// Returns the declared front end plus the services in the node's own file: a virtual address that
-/// was dropped from the cluster file is still in the kernel.
-pub fn with_own_file(declared: &Frontend, node: &ObservedNode) -> Frontend {
-    let mut all = declared.clone();
-    for (key, service) in own_file(node).into_iter().flat_map(|own| own.services) {
-        all.services.entry(key).or_insert(service);
-    }
-    all
-}
-
-/// Returns what the node's own file says, if it has a valid one.
-pub(super) fn own_file(node: &ObservedNode) -> Option<Frontend> {
-    let found = node.files.get(&Path::new(CONFIG_DIR).join(CONFIG_FILE))?;
-    let checked = Frontend::parse(std::str::from_utf8(&found.bytes).ok()?).ok()?;
-    Some(checked.frontend)
-}
-
 /// Returns what `changes` remove, as a front end that would set it up again.
 fn removed_frontend(changes: &[KernelChange]) -> Frontend {
     let mut frontend = Frontend::default();
@@ -255,7 +169,7 @@ fn removed_frontend(changes: &[KernelChange]) -> Frontend {
 ///
 /// # Errors
 /// Files that can't be read.
-pub fn observe_here() -> Result<ObservedNode, FileError> {
+pub fn observe_here() -> Result<FrontEndHost, FileError> {
     observe_node(&operator_node())
 }
 
@@ -279,8 +193,9 @@ pub fn drains_elsewhere(list: &Path) -> Result<Vec<(PathBuf, FoundFile)>, FileEr
     Ok(found)
 }
 
-fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
-    let host = stat::is_dir(node.host.root())?.then(|| node.host.clone());
+fn observe_node(node: &Node) -> Result<FrontEndHost, FileError> {
+    let root = node.host.root();
+    let root = stat::is_dir(&root)?.then(|| root.shown());
     let mut found = BTreeMap::new();
     let mut paths = all_paths();
     paths.push(HOSTS.into());
@@ -295,15 +210,14 @@ fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
         }
     }
     let has = |directory: &str, name: &str| stat::is_file(node.path(directory).join(name));
-    Ok(ObservedNode {
+    Ok(FrontEndHost {
         name: node.name.clone(),
-        host,
+        root,
         ca: ca(node, &found)?,
         files: found,
         has_client: has(CONFIG_DIR, "client.crt")? && has(CONFIG_DIR, "client.key")?,
         has_ip_vs: has_ip_vs(&node.path("/lib/modules"))?,
         serves: has(MANIFEST_DIR, "kube-apiserver.yaml")?,
-        may_take_name: false,
         reaches_apiserver: false,
         kubelet_server: if_readable(kubeconfig_server(node, KUBELET_CONF))?
             .flatten()
@@ -316,26 +230,6 @@ fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
         shows_processes: node.host.can_run(),
         kernel: None,
     })
-}
-
-/// With `manage_etc_hosts`, cloud-init writes `/etc/hosts` at each boot from a template, which the
-/// comment at the top names.
-pub(super) fn cloud_init_template(hosts: &[u8]) -> Option<PathBuf> {
-    let text = String::from_utf8_lossy(hosts);
-    let mut words = text.split_whitespace().map(Path::new);
-    words.find(|it| is_template(it)).map(Path::to_owned)
-}
-
-fn is_template(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    path.parent() == Some(Path::new("/etc/cloud/templates"))
-        && name.starts_with("hosts.")
-        && name.ends_with(".tmpl")
-}
-
-/// True for `/etc/hosts` and its template, which both get the endpoint's name.
-pub(crate) fn is_hosts_file(path: &Path) -> bool {
-    path == Path::new(HOSTS) || is_template(path)
 }
 
 fn unit(host: &Host) -> Result<Option<UnitFacts>, FileError> {
@@ -373,16 +267,16 @@ pub(crate) fn has_ip_vs(modules: &HostPath) -> Result<Option<bool>, FileError> {
     Ok(known)
 }
 
-/// Returns the selected nodes.
-pub(super) fn selected_nodes<'n>(
-    request: &InstallRequest,
-    nodes: &'n [ObservedNode],
-) -> Vec<(&'n ObservedNode, MemberSpec)> {
-    let is_selected =
-        |node: &&ObservedNode| request.nodes.is_empty() || request.nodes.contains(&node.name);
-    let spec: &ClusterSpec = &request.spec;
-    let selected = nodes.iter().filter(is_selected);
-    selected
-        .filter_map(|node| Some((node, spec.member(&node.name)?.clone())))
-        .collect()
+/// The virtual addresses in a node's front end file; none if it has no valid one.
+pub(crate) fn installed_addresses(node: &Node) -> Result<Vec<SocketAddr>, FileError> {
+    let found = installed(&node.host)?.into_iter();
+    let keys = found.flat_map(|it| it.services.into_keys());
+    Ok(keys.map(|key| SocketAddr::new(key.vip, key.port)).collect())
+}
+
+/// A host's front end file, if it has a valid one.
+pub(crate) fn installed(host: &Host) -> Result<Option<Frontend>, FileError> {
+    let bytes = files::read_optional(host.path(config_path()))?;
+    let parsed = bytes.and_then(|bytes| Frontend::parse(&decode_text(&bytes).ok()?).ok());
+    Ok(parsed.map(|it| it.frontend))
 }

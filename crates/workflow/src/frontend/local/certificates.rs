@@ -12,10 +12,10 @@ use etcdha_host::{Hosts, files, tls_probe};
 use etcdha_manifest::frontend::hosts::names_of;
 use etcdha_model::{Frontend, Host, ServiceKey, Severity};
 use etcdha_pki::inspect::{AlternativeNames, CertificateFacts};
+use etcdha_planner::commands::frontend::files::HOSTS;
 use tokio::task::JoinSet;
 
 use super::check::Finding;
-use crate::frontend::files::HOSTS;
 
 /// The first label of names that every apiserver certificate has, but that resolve to the
 /// in-cluster service.

@@ -126,22 +126,6 @@ pub fn ensure_server_remains(
     Ok(())
 }
 
-/// Sets the weight of drained servers to 0, except in services where all servers are drained.
-pub(crate) fn without_drained(mut frontend: Frontend, drains: &Drains) -> Frontend {
-    for service in frontend.services.values_mut() {
-        let is_drained = |address: &SocketAddr| drains.contains(*address);
-        if service.servers.keys().all(is_drained) {
-            continue;
-        }
-        for (address, server) in &mut service.servers {
-            if is_drained(address) {
-                server.weight = 0;
-            }
-        }
-    }
-    frontend
-}
-
 /// The runtime state of this node's servers, which overrides their declared weights.
 #[derive(Clone, Debug, Default)]
 pub struct ServerOverrides {

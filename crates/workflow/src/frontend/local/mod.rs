@@ -15,7 +15,6 @@ mod trust;
 mod vip_probes;
 
 pub use check::{Check, ControllerView, check};
-pub(crate) use drains::without_drained;
 pub use drains::{
     ServerOverrides, drains_file, ensure_server_remains, load_drains, matching_servers, servers,
     store_drains,

@@ -2,6 +2,15 @@
 //!
 //! [`read_setup`] is the one reader of etcd's settings. `manifests.rs` finds the static pods, and
 //! `pod.rs` and `unit.rs` add what a command must know before it stops and starts a member.
+//!
+//! There is no list of installers. A service is turned into an equivalent pod, so that one parser
+//! reads the flags of both. A value that the files leave open is unknown, and the others still count.
+//!
+//! Behind a script, the flags come from the running process. They are unknown while the member is
+//! down, and a data directory that is only declared must then hold the member's log.
+//!
+//! Where etcd runs and what starts it are separate questions. The topology says whether kubeadm
+//! counts it as its own, and `ClusterSpec::is_static_pod` chooses between a manifest and a unit.
 
 mod manifests;
 pub(crate) mod pod;

@@ -4,6 +4,9 @@
 //! A member without `ssh:` or `root:` is the machine that etcdha runs on, but only if something
 //! proves it: otherwise one host's certificates, data and manifests would be mistaken for
 //! another's. `observe` collects the facts about a machine, and `evaluate` is pure.
+//!
+//! The check takes dozens of requests, so the collector runs it once for each host
+//! (`Cluster::for_inspection`).
 
 mod claims;
 mod evaluate;

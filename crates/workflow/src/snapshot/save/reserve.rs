@@ -1,4 +1,7 @@
 //! How much space a save leaves free. A full disk stops every program that writes to it.
+//!
+//! A job leaves etcd room to reach its quota, defragment and write its log. A snapshot that a person
+//! asks for may use that room.
 
 use std::io;
 use std::path::Path;

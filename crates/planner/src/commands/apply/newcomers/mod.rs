@@ -4,6 +4,13 @@
 //! from those. So the whole of a running master, the model, is compared with what kubeadm would
 //! write: its three pods (`pods.rs`), its Node (`node.rs`) and its kubelet (`kubelet.rs`). Each
 //! difference is carried over, adapted to the new host, or refused by name.
+//!
+//! There is no list of settings that etcdha knows. The model wins every difference, because it is
+//! known to work. A value that is exactly the model's address is replaced. A URL is not, since it
+//! names a server or an identity. The kubelet's settings and the Node's taints and labels are carried
+//! over only to a host that has not joined, so a worker keeps what it has.
+
+use super::masters::unreproducible;
 
 pub mod kubelet;
 mod node;
@@ -33,8 +40,10 @@ pub fn compare(
     let spec: &ClusterSpec = &request.spec;
     let mut compared = Vec::new();
     for host in hosts {
+        let refusal =
+            |obstacle| unreproducible(&host.facts.member.name, &model.member.name, obstacle);
         let mut newcomer = Newcomer {
-            missing: host.missing.clone(),
+            missing: host.missing.as_ref().map_err(refusal)?.clone(),
             ..Newcomer::default()
         };
         kubelet::give(spec, facts, model, host, &mut newcomer)?;

@@ -77,7 +77,7 @@ fn compared_in(
             service: Service::default(),
             lacking_paths: BTreeSet::new(),
             rendered: Some(pods(|text| text.replace("10.0.0.12", &address.to_string()))),
-            missing: Missing::default(),
+            missing: Ok(Missing::default()),
             moves_flex_volumes: false,
         }
     });

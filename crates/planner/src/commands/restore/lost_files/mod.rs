@@ -6,6 +6,13 @@
 //!
 //! Invariant: no step touches a data directory, and a member is started only on a host that has its
 //! data.
+//!
+//! Each running master is read as a backup would read it, so masters and the backup are sources of
+//! one kind, and the masters come first. A source's CAs must be those that the masters' remaining
+//! files and kubeconfigs show.
+//!
+//! A container keeps seeing a directory that was deleted. Its mount table shows that, so a repeated
+//! run knows what still has to restart.
 
 mod external;
 mod masters;

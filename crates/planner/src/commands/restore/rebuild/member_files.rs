@@ -2,6 +2,9 @@
 //! and a separate CA for peers.
 //!
 //! The files are those of one member, and are as old as the archive.
+//!
+//! The new members are rendered from the cluster file, so the flags for these files go into its
+//! `etcd.extraArgs`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -4,6 +4,15 @@
 //! etcd starts on the snapshot, and kubeadm leaves the objects in it alone. Once the first master
 //! serves, `apply` does the rest. `target.rs` decides whether the hosts are bare, `phase.rs` has the
 //! order, and each other file plans one part.
+//!
+//! - The saved manifests are the model for the new pods, as a running master's are in `apply`.
+//! - The files are decrypted in memory on the operator's machine, because the key is there.
+//! - A marker on the first host names the restored etcd's ID before any data is written. It tells the
+//!   data of an interrupted rebuild from what is left of the lost cluster.
+//! - An external etcd and its masters are lost separately. An etcd is kept only if it has at least
+//!   the backup's revision, and masters that are kept only have their apiservers restarted.
+//! - A Node's status comes from the snapshot. So a node has reported only if its Lease has a new
+//!   revision.
 
 mod cluster_file;
 mod data;

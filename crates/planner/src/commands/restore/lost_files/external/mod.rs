@@ -2,6 +2,9 @@
 //!
 //! Invariant: a file that has any content is never replaced here. A member that runs is restarted
 //! only if it sees a deleted mount, because etcd reads its own certificates again for each connection.
+//!
+//! A lost unit or manifest is made from another member's, as for a member that joins. The plan judges
+//! a service as systemd will see it, with the drop-ins that have outlived its unit.
 
 mod backup;
 mod member;

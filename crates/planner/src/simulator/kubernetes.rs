@@ -1,0 +1,100 @@
+//! The effect of steps on the objects in Kubernetes that `apply` reads.
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::control_plane::ConfigMap;
+use etcdha_manifest::kubeadm::kube_proxy::CONFIG_KEY;
+use etcdha_model::kubernetes::{NodeRemoval, Pod};
+use etcdha_steps::{
+    ApplyAddon, FileExpectation, KubeProxyEdit, RecordRemoval, SpreadDns, UpdateKubeadmConfig,
+};
+
+use crate::commands::apply::facts;
+
+pub(super) fn update_kubeadm_config(inventory: &mut Inventory, update: &UpdateKubeadmConfig) {
+    let view = inventory.kubernetes.known_mut();
+    if let Some(config_map) = view.and_then(|view| view.kubeadm.as_mut()) {
+        config_map.before.clone_from(&update.after);
+        config_map.after.clone_from(&update.after);
+    }
+    let (Some(spec), Some(nodes)) = (&inventory.declared, inventory.nodes.known_mut()) else {
+        return;
+    };
+    if let Ok(after) = facts::kubeadm(spec, &nodes.api, Some(&update.after)) {
+        nodes.kubeadm = after;
+    }
+    nodes
+        .newcomers
+        .kubeadm_config
+        .take_if(|planned| planned == update);
+}
+
+pub(super) fn edit_kube_proxy(inventory: &mut Inventory, edit: &KubeProxyEdit) {
+    let Some(nodes) = inventory.nodes.known_mut() else {
+        return;
+    };
+    let objects = &mut nodes.kube_proxy;
+    if let Some(config) = edit.config(&objects.config_map) {
+        objects.config_map["data"][CONFIG_KEY] = config.into();
+    }
+    if let Some(serde_json::Value::Object(fields)) = edit.pod(&objects.daemon_set) {
+        for (name, value) in fields {
+            objects.daemon_set["spec"]["template"]["spec"][name] = value;
+        }
+    }
+    for map in &mut nodes.config_maps {
+        map.is_restart_due |= map.map == ConfigMap::KubeProxy;
+    }
+}
+
+pub(super) fn apply_addon(inventory: &mut Inventory, addon: &ApplyAddon) {
+    if let (Some(nodes), FileExpectation::Sha256 { hash }) =
+        (inventory.nodes.known_mut(), &addon.expect)
+    {
+        nodes.addons[&addon.name] = hash.as_str().into();
+    }
+}
+
+pub(super) fn record_removal(inventory: &mut Inventory, record: &RecordRemoval) {
+    let removal = NodeRemoval {
+        at: inventory.collected_at,
+        member: record.member,
+    };
+    let mut absent = inventory
+        .nodes
+        .known_mut()
+        .into_iter()
+        .flat_map(|nodes| &mut nodes.absent);
+    if let Some(node) = absent.find(|node| node.member.name == record.name) {
+        node.removal = Some(removal);
+    }
+}
+
+/// A node that has joined takes pods as soon as its network plugin runs.
+pub(super) fn add_node(inventory: &mut Inventory, name: &str) {
+    if let Some(found) = inventory.node_setup.dns.known_mut() {
+        found.suitable.push(name.to_owned());
+    }
+}
+
+pub(super) fn spread_dns(inventory: &mut Inventory) {
+    let Some(found) = inventory.node_setup.dns.known_mut() else {
+        return;
+    };
+    found
+        .dns
+        .pods
+        .retain(|pod| !pod.labels.contains_key(SpreadDns::RELEASED));
+    let serving = found.dns.serving_nodes();
+    let free = found
+        .suitable
+        .iter()
+        .filter(|node| !serving.contains(node.as_str()));
+    let pod_on = |node: &String| Pod {
+        node: Some(node.clone()),
+        is_running: true,
+        is_ready: true,
+        ..Pod::default()
+    };
+    let new = Vec::from_iter(free.take(2_usize.saturating_sub(serving.len())).map(pod_on));
+    found.dns.pods.extend(new);
+}
