@@ -1,6 +1,6 @@
 //! The configuration with which `apply` runs `kubeadm init`, and its phases on a new master.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use etcdha_model::{ClusterSpec, without_secret};
 use serde_json::{Value, json};
@@ -214,6 +214,7 @@ impl ClusterConfiguration {
         let mut cluster = self.document.clone();
         // kubeadm would take a worker's ca.crt for an incomplete external CA.
         cluster["certificatesDir"] = "/nonexistent".into();
+        set_checked_addresses(&mut cluster, master.apiserver.ip());
         if let Some((repository, tag)) = split_image(etcd_image)
             && let Some(Value::Object(local)) = cluster.pointer_mut("/etcd/local")
         {
@@ -221,6 +222,31 @@ impl ClusterConfiguration {
             local.insert("imageTag".into(), tag.into());
         }
         file([&init, &cluster].into_iter())
+    }
+}
+
+/// Puts `own` in place of another host's address in the flags at which kubeadm checks its ports.
+///
+/// Since 1.37 it binds to these addresses, and reports every error as a port that is in use
+/// (`InitNodeChecks` in kubeadm's `preflight/checks.go`).
+fn set_checked_addresses(cluster: &mut Value, own: IpAddr) {
+    let Ok(api) = api_of(cluster) else { return };
+    let is_on_one_host = |address: IpAddr| !address.is_unspecified() && !address.is_loopback();
+    for component in ["apiServer", "controllerManager", "scheduler"] {
+        let Some(arguments) = cluster.pointer_mut(&format!("/{component}/extraArgs")) else {
+            continue;
+        };
+        let Some(mut all) = flags(Some(&*arguments)) else {
+            continue;
+        };
+        for (name, value) in &mut all {
+            if matches!(name.as_str(), "advertise-address" | "bind-address")
+                && value.parse().is_ok_and(is_on_one_host)
+            {
+                *value = own.to_string();
+            }
+        }
+        *arguments = api.arguments(all);
     }
 }
 
@@ -397,6 +423,44 @@ mod tests {
             apiserver: "10.0.0.12:6443".parse().ok(),
         });
         assert!(text.contains("v1beta4") && text.contains("\"/a\"") && !text.contains("hush"));
+    }
+
+    #[test]
+    fn the_ports_of_a_new_master_are_checked_at_its_own_address() {
+        let user = UserConfig::parse(format!("{HEAD}InitConfiguration").as_bytes()).unwrap();
+        for api in [KubeadmApi::V1beta3, KubeadmApi::V1beta4] {
+            let on_host = |address: &str| {
+                let component = |flags: &[(&str, &str)]| {
+                    let flags = flags
+                        .iter()
+                        .map(|&(name, value)| (name.into(), value.into()));
+                    json!({"extraArgs": api.arguments(flags.collect())})
+                };
+                json!({
+                    "apiVersion": format!("kubeadm.k8s.io/{}", api.as_str()),
+                    "kind": "ClusterConfiguration",
+                    "certificatesDir": "/nonexistent",
+                    "apiServer": component(&[
+                        ("advertise-address", address),
+                        ("bind-address", "0.0.0.0"),
+                        ("external-hostname", "10.0.0.11"),
+                    ]),
+                    "controllerManager": component(&[("bind-address", address)]),
+                    "scheduler": component(&[("bind-address", "127.0.0.1")]),
+                })
+            };
+            let master = NewMaster {
+                user: &user,
+                api,
+                name: "m2",
+                apiserver: "10.0.0.12:6443".parse().unwrap(),
+                cri_socket: None,
+            };
+            let stored = ClusterConfiguration::of(on_host("10.0.0.11"));
+            let text = stored.preflight(&master, "etcd:3.6.5-0");
+            let checked: Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
+            assert_eq!(checked, on_host("10.0.0.12"));
+        }
     }
 
     proptest! {
