@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use etcdha_inventory::Schedule;
 use regex::Regex;
 
 fn without_comments_and_tests(text: &str) -> String {
@@ -286,4 +287,16 @@ fn the_code_that_runs_a_restore_refuses_nothing() {
         code.contains("Refusal::new(") || code.contains("::refused(")
     });
     assert!(found.is_empty(), "{found:?}");
+}
+
+#[test]
+fn removing_the_debian_package_disables_every_unit_that_runs_its_binary() {
+    let script = include_str!("../scripts/lib/debian-prerm");
+    for unit in [
+        Schedule::TIMER,
+        Schedule::FOLLOWER,
+        "etcdha-frontend.service",
+    ] {
+        assert!(script.contains(unit), "{unit}");
+    }
 }
