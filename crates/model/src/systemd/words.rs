@@ -55,7 +55,15 @@ fn unescape(chars: &mut Chars<'_>) -> Option<char> {
         'u' => number(chars, 0, 4, 16),
         'U' => number(chars, 0, 8, 16),
         c @ '0'..='3' => number(chars, c.to_digit(8)?, 2, 8),
-        c => "\x07\x08\x0c\n\r\t\x0b ".chars().nth("abfnrtvs".find(c)?),
+        'a' => Some('\x07'),
+        'b' => Some('\x08'),
+        'f' => Some('\x0c'),
+        'n' => Some('\n'),
+        'r' => Some('\r'),
+        't' => Some('\t'),
+        'v' => Some('\x0b'),
+        's' => Some(' '),
+        _ => None,
     }
 }
 
@@ -69,5 +77,11 @@ mod tests {
         let words = |last| ["a", "--b=c de", "", "f\"g", last];
         assert_eq!(split_setting(text), words("hAA \\d"));
         assert_eq!(split_words(text), words("hx41101sd"));
+    }
+
+    #[test]
+    fn each_letter_escape_stands_for_its_character() {
+        let words = split_setting(r"\a\b\f\n\r\t\v\s");
+        assert_eq!(words, ["\x07\x08\x0c\n\r\t\x0b "]);
     }
 }
