@@ -21,6 +21,13 @@ const ETCD: &str = "etcd";
 /// A defragmentation replaces the database, and etcd opens the new one within this time.
 const REOPEN_DELAY: Duration = Duration::from_millis(700);
 
+/// What is wrong with the data of a running member.
+#[derive(Default)]
+struct DataDamage {
+    of_database: Option<Damage>,
+    of_log: Option<Damage>,
+}
+
 impl Listing<'_> {
     pub(super) fn add_member(&mut self) -> Result<(), FileError> {
         let Subject {
@@ -136,13 +143,13 @@ impl Listing<'_> {
         } = self.subject;
         let database = setup.database(spec, &member.name);
         let log = setup.log_dir(spec, &member.name);
-        let examine = || -> Result<[Option<Damage>; 2], FileError> {
+        let examine = || -> Result<DataDamage, FileError> {
             let process = crate::hosts::etcd_setup::find_process(setup, node)?;
             // A new process has yet to open its files.
             let has_started =
                 process.is_some_and(|(it, _)| it.age_seconds.is_some_and(|age| age >= 5));
             if !has_started || setup.file("data-dir").is_none() {
-                return Ok([None, None]);
+                return Ok(DataDamage::default());
             }
             let stored = node.stored_cluster(&database)?;
             let of_database = if !stat::exists(node.path(&database))? {
@@ -166,10 +173,13 @@ impl Listing<'_> {
                 Some((id, _)) => (!members.is_empty() && members.iter().all(|it| it.id != id.0))
                     .then_some(Damage::OfAnotherCluster),
             };
-            Ok([of_database, of_log])
+            Ok(DataDamage {
+                of_database,
+                of_log,
+            })
         };
         let mut found = examine()?;
-        if found != [None, None] {
+        if found.of_database.is_some() || found.of_log.is_some() {
             std::thread::sleep(REOPEN_DELAY);
             found = examine()?;
         }
@@ -179,11 +189,11 @@ impl Listing<'_> {
             segments.retain(|name| name.ends_with(".wal"));
         }
         let segments = segments.iter().map(|name| (log.join(name), None));
-        for (path, damage) in [database.clone(), log.clone()]
-            .into_iter()
-            .zip(found)
-            .chain(segments)
-        {
+        let examined = [
+            (database.clone(), found.of_database),
+            (log.clone(), found.of_log),
+        ];
+        for (path, damage) in examined.into_iter().chain(segments) {
             self.files.push(NeededFile {
                 damage,
                 ..NeededFile::new(path, ETCD, FileKind::Data)
