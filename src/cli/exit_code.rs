@@ -79,7 +79,8 @@ impl ExitCode {
             }
             Self::Problems => {
                 "A check (`lint`, `certs check`, `status` …) found something, and \
-                 printed it to stdout. Also: the snapshot to restore is damaged."
+                 printed it to stdout. Also: the snapshot to restore is damaged, or a renewal of \
+                 certificates could not reach a node."
             }
             Self::Interrupted => {
                 "SIGINT, SIGTERM or SIGHUP arrived. Continue with `etcdha resume`, or `etcdha undo`."

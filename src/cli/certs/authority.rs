@@ -29,7 +29,8 @@ use crate::cli::{etcd, secrets};
 /// Example:
 ///   $ etcdha certs renew-ca
 ///
-/// Exit codes: 0 done, or nothing to do, 1 failed, 3 refused, 4 partly applied
+/// Exit codes: 0 done, or nothing to do, 1 failed, 3 refused, 4 partly applied, 5 a node can't be
+/// reached
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RenewCaArgs {

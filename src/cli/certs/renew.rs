@@ -49,7 +49,7 @@ use crate::cli::{etcd, secrets};
 ///   $ etcdha certs renew --within 90d
 ///
 /// Exit codes: 0 renewed, 3 refused, 4 partly applied, 5 the hosts have no certificates, or invalid
-/// ones
+/// ones, or --all can't reach a node
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RenewArgs {

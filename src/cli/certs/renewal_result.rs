@@ -42,19 +42,29 @@ impl Wording<'_> {
     }
 }
 
-/// Plans, asks and applies.
+/// Plans, asks and applies. A node that can't be reached makes the exit code 5, so that a script does
+/// not take its certificates for renewed.
 pub(super) fn run(
     command: &Maintenance<'_>,
     wording: &Wording<'_>,
     planning: impl Future<Output = Result<Renewed, ObserveError>>,
 ) -> Outcome {
     block_on(async {
-        let Renewed { plan, exceptions } = command.check(planning).await?;
+        let Renewed {
+            plan,
+            exceptions,
+            missed_nodes,
+        } = command.check(planning).await?;
         let results = Results {
             done: &wording.done(&exceptions),
             unneeded: &wording.unneeded(&exceptions),
         };
-        Box::pin(command.apply(plan, results)).await
+        let code = Box::pin(command.apply(plan, results)).await?;
+        Ok(if missed_nodes.is_empty() {
+            code
+        } else {
+            command.end_with_problems()
+        })
     })?
 }
 

@@ -212,6 +212,15 @@ impl<'a> Maintenance<'a> {
         receipt.map_or(Ok(ExitCode::Done), |receipt| self.report(&receipt, results))
     }
 
+    /// Ends a run whose plan is carried out, but leaves work for a later run. A dry run only shows that.
+    pub(in crate::cli) fn end_with_problems(&self) -> ExitCode {
+        if self.change.dry_run {
+            return ExitCode::Done;
+        }
+        self.session.run.succeeded();
+        ExitCode::Problems
+    }
+
     fn report(&self, receipt: &Path, results: Results<'_>) -> Outcome {
         self.output.emit(&ChangeResult::Applied(receipt))?;
         if self.output.quiet && !self.output.format.is_machine() {

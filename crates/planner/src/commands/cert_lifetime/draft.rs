@@ -22,6 +22,8 @@ pub(super) struct Draft<'a> {
     pub(super) plan: Plan,
     /// Sentences on what the command is asked to do, and the plan leaves undone.
     pub(super) exceptions: Vec<String>,
+    /// The nodes that the command is about, and that can't be reached.
+    pub(super) missed_nodes: Vec<NodeName>,
 }
 
 impl<'a> Draft<'a> {
@@ -35,6 +37,7 @@ impl<'a> Draft<'a> {
             due: BTreeSet::new(),
             plan: Plan::default(),
             exceptions: Vec::new(),
+            missed_nodes: Vec::new(),
         };
         for step in draft.earlier_steps() {
             let old = match &step.action {
@@ -127,6 +130,7 @@ impl<'a> Draft<'a> {
         for name in &self.observed.stored.unreachable {
             let note = format!("{name} can't be reached, and keeps its certificates.");
             if is_about(name) {
+                self.missed_nodes.push(name.clone());
                 self.except(note);
             } else {
                 self.note(note);

@@ -30,6 +30,8 @@ pub struct Renewed {
     pub plan: Plan,
     /// Sentences on what is not renewed, or not put to use. They are among the plan's notes, too.
     pub exceptions: Vec<String>,
+    /// The nodes that can't be reached, so that the renewal has to be repeated for them.
+    pub missed_nodes: Vec<NodeName>,
 }
 
 /// Plans the renewal of all leaves on `nodes`, or on all nodes, and of CAs that have expired. With
@@ -176,6 +178,7 @@ impl Draft<'_> {
         }
         Renewed {
             exceptions: std::mem::take(&mut self.exceptions),
+            missed_nodes: std::mem::take(&mut self.missed_nodes),
             plan: self.finish(command, what),
         }
     }

@@ -156,6 +156,22 @@ fn renewal(inventory: &Inventory) -> Renewal<'_> {
 }
 
 #[test]
+fn a_renewal_misses_only_the_unreachable_nodes_that_it_is_about() {
+    let missed = |inventory: &Inventory, nodes: &[_]| {
+        plan_all(&renewal(inventory), nodes, None)
+            .unwrap()
+            .missed_nodes
+    };
+    assert!(missed(&Pki::USUAL.inventory(), &[]).is_empty());
+    let without_m3 = changed(|found| {
+        found.stored.files.retain(|file| file.node != name(3));
+        found.stored.unreachable.push(name(3));
+    });
+    assert_eq!(missed(&without_m3, &[]), [name(3)]);
+    assert!(missed(&without_m3, &[name(1)]).is_empty());
+}
+
+#[test]
 fn a_renewal_names_what_it_leaves_out() {
     let exceptions = |inventory: &Inventory, nodes: &[_]| {
         let renewed = plan_all(&renewal(inventory), nodes, None).unwrap();
