@@ -2,7 +2,7 @@
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::{Host, Hosts};
-use etcdha_model::etcd::{ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
+use etcdha_model::etcd::{ClusterError, Failure, NO_CLIENT_CERTIFICATE, Rejection};
 use etcdha_model::request::{CertificateRequest, Query, SetupRequest, WorkflowRequest};
 use etcdha_model::{ClientUrl, ClusterId, RefusalId, Scheme};
 use etcdha_planner::guards::health::rejected_by;
@@ -122,7 +122,7 @@ pub(super) fn cluster_error(error: &ClusterError) -> CliError {
         && rejection.is_about_user()
     {
         let answers = match error {
-            ClusterError::NoEndpointAnswers { tried } => tried.join("\n"),
+            ClusterError::NoEndpointAnswers { tried } => Failure::join(tried, "\n"),
             _ => error.to_string(),
         };
         return CliError::refusal(rejected_by("a member", rejection, &answers));
@@ -150,7 +150,8 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
         Some(rejection) => format!("a member runs, but {}", rejection.cause()),
         None => "no member of the cluster answers".to_owned(),
     });
-    let shown = tried.iter().fold(shown, CliError::detail);
+    let messages = || tried.iter().map(|failure| &failure.message);
+    let shown = messages().fold(shown, CliError::detail);
     if let Some(rejection) = rejection
         && !matches!(
             rejection,
@@ -159,7 +160,7 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
     {
         return with_etcdctl_hint(shown.fix(rejection.fix()));
     }
-    let mentions = |text| tried.iter().any(|why| why.contains(text));
+    let mentions = |text| messages().any(|why| why.contains(text));
     if mentions(NO_CLIENT_CERTIFICATE) {
         let fix = format!(
             "etcd wants a client certificate: name one with --cert FILE --key FILE, or issue \
@@ -175,7 +176,7 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
         ));
     }
     let about_certificates = |why: &String| why.to_lowercase().contains("certificate");
-    if rejection.is_some() || tried.iter().any(about_certificates) {
+    if rejection.is_some() || messages().any(about_certificates) {
         let fix = "name the CA that signed etcd's certificates, and a pair that etcd accepts: \
                    --cacert FILE --cert FILE --key FILE";
         return with_etcdctl_hint(shown.fix(fix));

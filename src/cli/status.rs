@@ -171,7 +171,7 @@ fn headline(status: &ClusterStatus) -> [String; 6] {
 fn cells(row: &MemberRow) -> [String; 13] {
     let live = |show: fn(&LiveMember) -> String| row.live.as_ref().map(show).unwrap_or_default();
     let role = match &row.unhealthy_reason {
-        Some(_) if row.rejection().is_some() => Style::Warn.paint("unknown"),
+        Some(_) if row.rejection.is_some() => Style::Warn.paint("unknown"),
         Some(_) if !row.has_only_alarms => Style::Bad.paint("down"),
         _ => row.role.as_str().to_owned(),
     };

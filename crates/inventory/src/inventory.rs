@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_formats::snapshot::schedule::LastRun;
-use etcdha_model::etcd::{ClusterView, Consistency, V2Contents};
+use etcdha_model::etcd::{ClusterView, Consistency, ErrorClass, Rejection, V2Contents};
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal, Revision};
 use jiff::Timestamp;
@@ -48,6 +48,9 @@ pub struct Inventory {
     pub declared: Option<ClusterSpec>,
     /// What the members answer. It is unreadable if none of them gives a member list.
     pub etcd: Fact<ClusterView>,
+    /// The class of the error that has made `etcd` unreadable.
+    #[serde(skip_serializing_if = "ErrorClass::is_unclassified")]
+    pub etcd_error_class: ErrorClass,
     pub etcd_details: EtcdDetails,
     /// One entry for each node of the cluster file.
     pub hosts: Vec<HostFacts>,
@@ -195,6 +198,11 @@ impl Inventory {
 
     pub fn host_mut(&mut self, name: &NodeName) -> Option<&mut HostFacts> {
         self.hosts.iter_mut().find(|host| host.name == *name)
+    }
+
+    /// Returns why no member has given its list, if one of them runs and does not serve this client.
+    pub fn etcd_rejection(&self) -> Option<Rejection> {
+        self.etcd_error_class.rejection(self.etcd.failure()?)
     }
 
     /// Returns the last run of each host's snapshot schedule.

@@ -69,6 +69,7 @@ mod tests {
             alarms: vec![],
             certificate_days: None,
             unhealthy_reason: None,
+            rejection: None,
             node: None,
             remark: None,
             has_only_alarms: false,

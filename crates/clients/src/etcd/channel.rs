@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use etcdha_host::Hosts;
 use etcdha_host::dial::{Reading, Stream, dial_tls, dial_with};
-use etcdha_model::etcd::{ClusterError, NO_CLIENT_CERTIFICATE, TLS_ALERT};
+use etcdha_model::etcd::{ClusterError, NO_CLIENT_CERTIFICATE, Rejection, TLS_ALERT};
 use etcdha_model::{ClientUrl, EtcdUrl, Host, Scheme};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -44,9 +44,11 @@ pub(super) async fn connect(
     access: &ClusterAccess,
     reading: Reading,
 ) -> Result<Channel, ClusterError> {
+    // A fault of the settings, or silence, says nothing about the member.
     let fail = |cause: String| ClusterError::Connect {
         endpoint: endpoint.clone(),
         cause,
+        rejection: None,
     };
     let url = &endpoint.0;
     let tls = match (url.scheme, &access.tls) {
@@ -73,7 +75,12 @@ pub(super) async fn connect(
             } else {
                 None
             };
-            Err(fail(alert.unwrap_or(cause)))
+            let cause = alert.unwrap_or(cause);
+            Err(ClusterError::Connect {
+                endpoint: endpoint.clone(),
+                rejection: Rejection::in_message(&cause),
+                cause,
+            })
         }
         Err(_) => Err(fail(format!("no answer within {:?}", access.timeout))),
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use etcdha_model::etcd::{ClusterError, MemberInfo};
+use etcdha_model::etcd::{ClusterError, Failure, MemberInfo};
 use etcdha_model::{ClientUrl, ClusterId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -47,7 +47,9 @@ pub(super) async fn checked_member_list(
         let (status, list) = tokio::join!(connection.status(), connection.member_list());
         match (list, status) {
             (Ok((cluster, members)), _) => Ok((endpoint, cluster, Ok(members))),
-            (Err(error), Ok(status)) => Ok((endpoint, status.cluster_id, Err(error.to_string()))),
+            (Err(error), Ok(status)) => {
+                Ok((endpoint, status.cluster_id, Err(Failure::from(error))))
+            }
             (Err(error), Err(_)) => Err(error),
         }
     };
@@ -74,7 +76,7 @@ async fn query_all<T, F>(
     access: &ClusterAccess,
     ask: impl Fn(ClientUrl, ClusterAccess) -> F,
     is_enough: impl Fn(&T) -> bool,
-) -> (BTreeMap<usize, T>, Vec<String>)
+) -> (BTreeMap<usize, T>, Vec<Failure>)
 where
     T: Send + 'static,
     F: Future<Output = Result<T, ClusterError>> + Send + 'static,
@@ -100,7 +102,7 @@ where
                 }
                 answers.insert(index, answer);
             }
-            Some(Ok((index, Err(error)))) => drop(tried.insert(index, error.to_string())),
+            Some(Ok((index, Err(error)))) => drop(tried.insert(index, Failure::from(error))),
             Some(Err(_)) => {}
         }
     }

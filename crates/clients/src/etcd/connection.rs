@@ -56,12 +56,8 @@ impl Connection {
         let token = match token(endpoint, &bare, access).await {
             Ok(token) => token,
             Err(status) => {
-                return Err(ClusterError::Call {
-                    endpoint: endpoint.clone(),
-                    call: "Authenticate",
-                    is_transient: is_transient(&status),
-                    message: failure_message(&status, endpoint, access).await,
-                });
+                let message = failure_message(&status, endpoint, access).await;
+                return Err(failed_call(endpoint, "Authenticate", &status, message));
             }
         };
         let channel = AuthChannel::new(bare, token.header());
@@ -69,6 +65,7 @@ impl Connection {
         let client = client.map_err(|error| ClusterError::Connect {
             endpoint: endpoint.clone(),
             cause: innermost(&error),
+            rejection: None,
         })?;
         let connection = Self {
             endpoint: endpoint.clone(),
@@ -96,7 +93,7 @@ impl Connection {
         for url in urls {
             match Self::open(url, access).await {
                 Ok(connection) => return Ok(connection),
-                Err(error) => tried.push(error.to_string()),
+                Err(error) => tried.push(error.into()),
             }
         }
         Err(ClusterError::NoEndpointAnswers { tried })
@@ -159,12 +156,16 @@ impl Connection {
         let endpoint = self.endpoint.clone();
         match error {
             etcd_client::Error::GRpcStatus(status) => self.status_error(call, &status).await,
-            other => ClusterError::Call {
-                endpoint,
-                call,
-                is_transient: false,
-                message: innermost(&other),
-            },
+            other => {
+                let message = innermost(&other);
+                ClusterError::Call {
+                    endpoint,
+                    call,
+                    is_transient: false,
+                    rejection: Rejection::in_message(&message),
+                    message,
+                }
+            }
         }
     }
 
@@ -175,12 +176,8 @@ impl Connection {
     ) -> ClusterError {
         // Boxed, so that the future of every call does not grow by that of a TLS handshake.
         let message = Box::pin(failure_message(status, &self.endpoint, &self.access)).await;
-        ClusterError::Call {
-            endpoint: self.endpoint.clone(),
-            call,
-            is_transient: is_transient(&status),
-            message: explained(message, self.no_token.as_deref()),
-        }
+        let message = explained(message, self.no_token.as_deref());
+        failed_call(&self.endpoint, call, status, message)
     }
 
     pub(super) fn incomplete(&self, call: &'static str, missing: &'static str) -> ClusterError {
@@ -294,9 +291,25 @@ impl Connection {
     }
 }
 
+/// Classifies a call that has ended with `status`, which `message` explains.
+fn failed_call(
+    endpoint: &ClientUrl,
+    call: &'static str,
+    status: &tonic::Status,
+    message: String,
+) -> ClusterError {
+    ClusterError::Call {
+        endpoint: endpoint.clone(),
+        call,
+        is_transient: is_transient(status),
+        rejection: Rejection::in_message(&message),
+        message,
+    }
+}
+
 /// Replaces a denial that is due to our missing token with the reason why it is missing.
 fn explained(message: String, no_token: Option<&str>) -> String {
-    let is_missing_token = Rejection::is_denial(&message);
+    let is_missing_token = Rejection::in_message(&message).is_some_and(Rejection::is_denial);
     match no_token {
         Some(why) if is_missing_token => why.to_owned(),
         _ => message,
@@ -357,5 +370,19 @@ mod tests {
             status_message("permission denied", None),
             "permission denied"
         );
+    }
+
+    #[test]
+    fn a_failed_call_carries_its_rejection() {
+        let endpoint = "https://10.0.0.1:2379".parse().unwrap();
+        let error = |status| failed_call(&endpoint, "Range", &status, status_message(&status));
+        let denied = error(tonic::Status::permission_denied(
+            "etcdserver: permission denied",
+        ));
+        assert_eq!(denied.rejection(), Some(Rejection::PermissionDenied));
+        assert!(denied.is_denial() && !denied.is_transient());
+        let leaderless = error(tonic::Status::unavailable("etcdserver: no leader"));
+        assert_eq!(leaderless.rejection(), None);
+        assert!(!leaderless.is_denial() && leaderless.is_transient());
     }
 }

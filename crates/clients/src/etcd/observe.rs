@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use etcdha_model::etcd::{Alarm, ClusterError, ClusterView, MemberInfo, MemberView, OtherCluster};
+use etcdha_model::etcd::{
+    Alarm, ClusterError, ClusterView, Failure, MemberInfo, MemberView, OtherCluster,
+};
 use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -171,7 +173,7 @@ struct Observer<'a> {
     revisions: HashMap<ClientUrl, Revision>,
     queried: BTreeSet<(ClusterId, MemberId, bool, String)>,
     answers: Vec<(ClusterId, MemberView)>,
-    errors: BTreeMap<usize, String>,
+    errors: BTreeMap<usize, Failure>,
 }
 
 impl<'a> Observer<'a> {
@@ -219,7 +221,7 @@ impl<'a> Observer<'a> {
                 is_linearizable,
                 why,
             } => {
-                if !why.is_empty() {
+                if let Some(why) = why {
                     let named_endpoints = self.access.endpoints.iter();
                     let index = named_endpoints.take_while(|other| **other != url).count();
                     self.errors.insert(index, why);
@@ -313,7 +315,10 @@ impl<'a> Observer<'a> {
         let mut members = Vec::new();
         for info in credible.map_or(listed.members, <[_]>::to_vec) {
             members.push(if has_own_cluster(&info) {
-                unreachable_member(info, "it has bootstrapped a cluster of its own".to_owned())
+                unreachable_member(
+                    info,
+                    Failure::other("it has bootstrapped a cluster of its own"),
+                )
             } else {
                 self.answer_of(cluster_id, info)
             });
@@ -351,7 +356,7 @@ impl<'a> Observer<'a> {
         let answer = answer.map(|index| self.answers.swap_remove(index).1);
         match answer {
             Some(answer) => MemberView { info, ..answer },
-            None => unreachable_member(info, "it was not asked".to_owned()),
+            None => unreachable_member(info, Failure::other("it was not asked")),
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use etcdha_model::etcd::{ClusterError, Evidence, MemberInfo, MemberView};
+use etcdha_model::etcd::{ClusterError, ErrorClass, Evidence, Failure, MemberInfo, MemberView};
 use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
@@ -27,14 +27,14 @@ pub(super) enum TaskResult {
         /// True if the list is linearizable.
         is_linearizable: bool,
         /// Why there is no list.
-        why: String,
+        why: Option<Failure>,
     },
     /// A listed member has answered or not.
     Member(ClusterId, Box<MemberView>),
 }
 
 /// A pending or established connection, or the reason why connecting failed.
-type ConnectionSlot = Arc<OnceCell<Result<Connection, String>>>;
+type ConnectionSlot = Arc<OnceCell<Result<Connection, Failure>>>;
 
 /// The connections of one observation: one per URL, all with the same deadline.
 #[derive(Clone)]
@@ -57,7 +57,7 @@ impl ConnectionCache {
         self.end.saturating_duration_since(Instant::now())
     }
 
-    pub(super) async fn open(&self, url: &ClientUrl) -> Result<Connection, String> {
+    pub(super) async fn open(&self, url: &ClientUrl) -> Result<Connection, Failure> {
         let cell = {
             let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
             made.entry(url.clone()).or_default().clone()
@@ -65,12 +65,13 @@ impl ConnectionCache {
         let opening = || async {
             let opening = Connection::open(url, &self.access);
             match tokio::time::timeout_at(self.end, opening).await {
-                Ok(opened) => opened.map_err(|error| error.to_string()),
+                Ok(opened) => opened.map_err(Failure::from),
                 Err(_) => Err(ClusterError::Connect {
                     endpoint: url.clone(),
                     cause: format!("no answer within {:?}", self.access.timeout),
+                    rejection: None,
                 }
-                .to_string()),
+                .into()),
             }
         };
         let connection = cell.get_or_init(opening).await.clone()?;
@@ -89,17 +90,18 @@ pub(super) async fn local_view(connections: &ConnectionCache, url: ClientUrl) ->
         (_, Ok(status)) => Some(status.cluster_id),
         _ => None,
     };
+    let (listed, why) = match list {
+        Ok((_, members)) => (Some(members), None),
+        Err(error) => (None, Some(error.into())),
+    };
     TaskResult::Endpoint {
         url,
         cluster,
         member: status
             .ok()
             .map(|status| (status.member_id, status.revision)),
-        why: match &list {
-            Ok(_) => String::new(),
-            Err(error) => error.to_string(),
-        },
-        listed: list.ok().map(|(_, members)| members),
+        why,
+        listed,
         is_linearizable: false,
     }
 }
@@ -117,37 +119,40 @@ pub(super) async fn linearizable_view(connections: &ConnectionCache, url: Client
             member: None,
             listed: Some(members),
             is_linearizable: true,
-            why: String::new(),
+            why: None,
         },
-        Err(error) => endpoint_failed(url, error.to_string()),
+        Err(error) => endpoint_failed(url, error.into()),
     }
 }
 
-fn endpoint_failed(url: ClientUrl, why: String) -> TaskResult {
+fn endpoint_failed(url: ClientUrl, why: Failure) -> TaskResult {
     TaskResult::Endpoint {
         url,
         cluster: None,
         member: None,
         listed: None,
         is_linearizable: false,
-        why,
+        why: Some(why),
     }
 }
 
-pub(super) fn unreachable_member(info: MemberInfo, why: String) -> MemberView {
+pub(super) fn unreachable_member(info: MemberInfo, why: Failure) -> MemberView {
     MemberView {
         info,
-        status: Err(why.clone()),
-        read: Err(why),
+        status: Err(why.message.clone()),
+        read: Err(why.message),
         seen_at: None,
-        evidence: Evidence::default(),
+        evidence: Evidence {
+            error_class: ErrorClass::of(why.rejection),
+            ..Evidence::default()
+        },
     }
 }
 
 pub(super) async fn query_member(
     info: MemberInfo,
     cluster: ClusterId,
-    opened: Result<Connection, String>,
+    opened: Result<Connection, Failure>,
 ) -> MemberView {
     let connection = match opened {
         Ok(connection) => connection,
@@ -156,7 +161,7 @@ pub(super) async fn query_member(
     let reading = async {
         if info.is_learner {
             return (
-                Err("a learner serves no linearizable reads".to_owned()),
+                Err(Failure::other("a learner serves no linearizable reads")),
                 None,
             );
         }
@@ -171,20 +176,23 @@ pub(super) async fn query_member(
             _ => connection.member_list_local().await.ok(),
         };
         (
-            read.map_err(|error| error.to_string()),
+            read.map_err(Failure::from),
             own_list.map(|(_, members)| members),
         )
     };
     let (status, (read, own_list)) = tokio::join!(connection.status(), reading);
     let url = &connection.endpoint;
+    let status = status.map_err(Failure::from);
+    let failure = status.as_ref().err().or(read.as_ref().err());
+    let error_class = failure.map_or(ErrorClass::Unclassified, |it| ErrorClass::of(it.rejection));
     match status {
         Ok(status) if status.cluster_id != cluster => {
             let why = format!("{url} answers for another cluster: {}", status.cluster_id);
-            unreachable_member(info, why)
+            unreachable_member(info, Failure::other(why))
         }
         Ok(status) if status.member_id != info.id => {
             let why = format!("another member answers at {url}: {}", status.member_id);
-            let mut member = unreachable_member(info, why);
+            let mut member = unreachable_member(info, Failure::other(why));
             member.evidence.answered_by = Some(status.member_id);
             member
         }
@@ -192,11 +200,12 @@ pub(super) async fn query_member(
             evidence: Evidence {
                 // Without a status it is unknown whose list that is.
                 own_list: own_list.filter(|_| status.is_ok()),
+                error_class,
                 ..Evidence::default()
             },
             info,
-            status: status.map_err(|error| error.to_string()),
-            read,
+            status: status.map_err(|failure| failure.message),
+            read: read.map_err(|failure| failure.message),
             seen_at: None,
         },
     }
@@ -232,7 +241,7 @@ pub(super) async fn query_advertised(
 async fn open_member(
     info: &MemberInfo,
     connections: &ConnectionCache,
-) -> Result<Connection, String> {
+) -> Result<Connection, Failure> {
     let mut opening = JoinSet::new();
     for (index, url) in info.client_urls.iter().enumerate() {
         let (connections, url) = (connections.clone(), url.clone());
@@ -246,5 +255,6 @@ async fn open_member(
         }
     }
     let last = failed.pop_last().map(|(_, why)| why);
-    Err(last.unwrap_or_else(|| "it has not started: it has published no client URL".to_owned()))
+    Err(last
+        .unwrap_or_else(|| Failure::other("it has not started: it has published no client URL")))
 }

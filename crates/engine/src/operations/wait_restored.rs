@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_model::RefusalId;
-use etcdha_model::etcd::Rejection;
+use etcdha_model::etcd::{Failure, Rejection};
 use etcdha_steps::{Outcome, RestoredCluster, RestoredMember, WaitRestored};
 use tokio::time::{Instant, sleep};
 
@@ -45,14 +45,13 @@ async fn serving(
     access.timeout = access.timeout.min(CALL_TIMEOUT);
     let begin = Instant::now();
     loop {
-        let Some((member, last)) = first_not_serving(&access, cluster).await else {
+        let Some((member, failure)) = first_not_serving(&access, cluster).await else {
             return Ok(Outcome::Plain);
         };
+        let last = failure.message;
         // Waiting does not change a password, and meanwhile clients write to data that the
         // rollback will set aside.
-        if let Some(rejection) = Rejection::in_message(&last)
-            && rejection.is_about_user()
-        {
+        if failure.rejection.is_some_and(Rejection::is_about_user) {
             return Err(StepError::Refused {
                 id: RefusalId::UserNeeded,
                 what: format!("{} runs on the restored data, but: {last}", member.on),
@@ -77,7 +76,7 @@ async fn serving(
 async fn first_not_serving<'a>(
     access: &ClusterAccess,
     cluster: &'a RestoredCluster,
-) -> Option<(&'a RestoredMember, String)> {
+) -> Option<(&'a RestoredMember, Failure)> {
     for member in &cluster.members {
         if let Err(why) = serves(access, cluster, member).await {
             return Some((member, why));
@@ -90,23 +89,17 @@ async fn serves(
     access: &ClusterAccess,
     cluster: &RestoredCluster,
     member: &RestoredMember,
-) -> Result<(), String> {
-    let connection = Connection::open(&member.client_url, access).await;
-    let connection = connection.map_err(|error| error.to_string())?;
-    let status = connection.status().await;
-    let status = status.map_err(|error| error.to_string())?;
+) -> Result<(), Failure> {
+    let connection = Connection::open(&member.client_url, access).await?;
+    let status = connection.status().await?;
     if (status.cluster_id, status.member_id) != (cluster.cluster_id, member.id) {
-        return Err(format!(
+        return Err(Failure::other(format!(
             "member {} of cluster {} answers, expected {} of {}",
             status.member_id, status.cluster_id, member.id, cluster.cluster_id
-        ));
+        )));
     }
-    let read = connection.linearizable_read().await;
-    read.map_err(|error| error.to_string())?;
-    let (_, listed) = connection
-        .member_list()
-        .await
-        .map_err(|error| error.to_string())?;
+    connection.linearizable_read().await?;
+    let (_, listed) = connection.member_list().await?;
     let mut found: Vec<_> = listed
         .iter()
         .filter(|m| !m.is_learner)
@@ -118,9 +111,7 @@ async fn serves(
     if found == expected {
         Ok(())
     } else {
-        Err(format!(
-            "it lists {}",
-            etcdha_model::counted(found.len(), "voter")
-        ))
+        let voters = etcdha_model::counted(found.len(), "voter");
+        Err(Failure::other(format!("it lists {voters}")))
     }
 }

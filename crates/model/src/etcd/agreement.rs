@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::member::MemberInfo;
 use super::quorum::QuorumStatus;
+use super::rejection::ErrorClass;
 use super::view::{ClusterView, MemberView};
 use crate::MemberId;
 
@@ -29,6 +30,9 @@ pub struct Evidence {
     pub own_list: Option<Vec<MemberInfo>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flaw: Option<EntryFlaw>,
+    /// The class of the error in the member's status or, if it has a status, in its read.
+    #[serde(skip_serializing_if = "ErrorClass::is_unclassified")]
+    pub error_class: ErrorClass,
 }
 
 /// The way in which an entry of the member list is proven wrong.

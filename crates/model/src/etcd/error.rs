@@ -16,6 +16,8 @@ pub enum ClusterError {
         endpoint: ClientUrl,
         /// The innermost reason, such as `connection refused`.
         cause: String,
+        /// What the cause shows, if the member runs.
+        rejection: Option<Rejection>,
     },
     /// The server answered a call with an error.
     #[error("{call} at {endpoint}: {message}")]
@@ -28,6 +30,8 @@ pub enum ClusterError {
         is_transient: bool,
         /// The server's text.
         message: String,
+        /// Why the member does not serve this client, if that is what it has answered.
+        rejection: Option<Rejection>,
     },
     /// The call timed out.
     #[error("{call} at {endpoint}: no answer within {seconds:.1} s")]
@@ -40,10 +44,10 @@ pub enum ClusterError {
         seconds: f32,
     },
     /// No endpoint answered.
-    #[error("{}: {}", summary(.tried), .tried.join("; "))]
+    #[error("{}: {}", summary(.tried), Failure::join(.tried, "; "))]
     NoEndpointAnswers {
         /// Each endpoint's error.
-        tried: Vec<String>,
+        tried: Vec<Failure>,
     },
     /// The server's answer lacks something it must have.
     #[error("{endpoint} sent an incomplete answer to {call}: {missing} is missing")]
@@ -77,9 +81,40 @@ pub enum ClusterError {
     },
 }
 
+/// The message of an error, with the rejection that was found when the call failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub message: String,
+    pub rejection: Option<Rejection>,
+}
+
+impl Failure {
+    /// Returns a failure that is no rejection.
+    pub fn other(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            rejection: None,
+        }
+    }
+
+    /// Joins the messages of several failures.
+    pub fn join(failures: &[Self], separator: &str) -> String {
+        Vec::from_iter(failures.iter().map(|it| it.message.as_str())).join(separator)
+    }
+}
+
+impl From<ClusterError> for Failure {
+    fn from(error: ClusterError) -> Self {
+        Self {
+            message: error.to_string(),
+            rejection: error.rejection(),
+        }
+    }
+}
+
 /// Sums up the errors of all endpoints.
-fn summary(tried: &[String]) -> &'static str {
-    if tried.iter().any(|why| Rejection::in_message(why).is_some()) {
+fn summary(tried: &[Failure]) -> &'static str {
+    if tried.iter().any(|failure| failure.rejection.is_some()) {
         "no endpoint serves this client"
     } else {
         "no endpoint answers"
@@ -113,7 +148,7 @@ impl ClusterError {
     /// the linearizable read first (`Range` in etcd's `server/etcdserver/v3_server.go`).
     pub fn is_denial(&self) -> bool {
         self.server_message().is_some_and(|message| {
-            Rejection::is_denial(message) || message.contains(NO_TOKEN_PREFIX)
+            self.rejection().is_some_and(Rejection::is_denial) || message.contains(NO_TOKEN_PREFIX)
         })
     }
 
@@ -128,10 +163,9 @@ impl ClusterError {
     /// Returns why a running member does not serve this client, if the error shows one.
     pub fn rejection(&self) -> Option<Rejection> {
         match self {
-            Self::Connect { cause, .. } => Rejection::in_message(cause),
-            Self::Call { message, .. } => Rejection::in_message(message),
+            Self::Connect { rejection, .. } | Self::Call { rejection, .. } => *rejection,
             Self::NoEndpointAnswers { tried } => {
-                let rejections = tried.iter().filter_map(|why| Rejection::in_message(why));
+                let rejections = tried.iter().filter_map(|failure| failure.rejection);
                 rejections.max_by_key(|rejection| rejection.is_about_user())
             }
             _ => None,
@@ -152,3 +186,36 @@ pub const UNKNOWN_TOKEN: &str = "invalid auth token";
 
 /// The prefix of our own error when there is no token.
 pub const NO_TOKEN_PREFIX: &str = "no token for the user";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rejections_of_the_endpoints_are_kept_and_one_about_the_user_comes_first() {
+        let failure = |rejection| {
+            Failure::from(ClusterError::Connect {
+                endpoint: "https://10.0.0.1:2379".parse().unwrap(),
+                cause: "any text".to_owned(),
+                rejection,
+            })
+        };
+        let rejections = [None, Some(Rejection::NoUser), Some(Rejection::Handshake)];
+        let tried = rejections.map(failure).to_vec();
+        let error = ClusterError::NoEndpointAnswers { tried };
+        assert_eq!(error.rejection(), Some(Rejection::NoUser));
+        assert!(
+            error
+                .to_string()
+                .starts_with("no endpoint serves this client: connect to")
+        );
+
+        let tried = vec![Failure::other("a"), Failure::other("permission denied")];
+        let error = ClusterError::NoEndpointAnswers { tried };
+        assert_eq!(error.rejection(), None);
+        assert_eq!(
+            error.to_string(),
+            "no endpoint answers: a; permission denied"
+        );
+    }
+}

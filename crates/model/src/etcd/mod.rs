@@ -14,9 +14,9 @@ mod view;
 
 pub use agreement::{EntryFlaw, Evidence, Voters, compare_member_lists, most_credible};
 pub use contents::{Changes, Consistency, V2Contents};
-pub use error::{ClusterError, NO_CLIENT_CERTIFICATE, NO_TOKEN_PREFIX, UNKNOWN_TOKEN};
+pub use error::{ClusterError, Failure, NO_CLIENT_CERTIFICATE, NO_TOKEN_PREFIX, UNKNOWN_TOKEN};
 pub use member::{MemberInfo, MemberStatus};
 pub use quorum::{MembershipChange, Quorum, QuorumRisk, QuorumStatus};
-pub use rejection::{Rejection, TLS_ALERT};
+pub use rejection::{ErrorClass, Rejection, TLS_ALERT};
 pub use split::{OtherCluster, real_cluster};
 pub use view::{Alarm, ClusterView, MemberView, NOSPACE};

@@ -3,15 +3,19 @@
 //!
 //! Invariant: a member with such an error is never taken for dead. Whether it is healthy is unknown.
 //!
-//! An observation keeps each error as text, so the text is what is classified. The messages are
-//! those of etcd's `api/v3rpc/rpctypes/error.go` and of rustls.
+//! The client classifies an error where the call fails, and the result is stored beside the message.
+//! It has to go by the text, because one gRPC code stands for several causes. The messages are those
+//! of etcd's `api/v3rpc/rpctypes/error.go` and of rustls.
+
+use serde::{Deserialize, Serialize};
 
 use super::error::NO_CLIENT_CERTIFICATE;
 use crate::request::Query;
 use crate::{Fix, advice};
 
 /// Why a running member does not serve this client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Rejection {
     /// Authentication is on, and no user was named.
     NoUser,
@@ -25,6 +29,37 @@ pub enum Rejection {
     Handshake,
     /// The member is too far behind with applying its log to take more requests.
     Overloaded,
+}
+
+/// What the client has found out about an error whose message is stored in an inventory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ErrorClass {
+    /// There is no error, or it was saved by a release that stored only the message.
+    #[default]
+    Unclassified,
+    /// The error does not show that the member runs.
+    NoRejection,
+    Rejected(Rejection),
+}
+
+impl ErrorClass {
+    pub fn of(rejection: Option<Rejection>) -> Self {
+        rejection.map_or(Self::NoRejection, Self::Rejected)
+    }
+
+    pub fn is_unclassified(&self) -> bool {
+        *self == Self::Unclassified
+    }
+
+    /// Returns the rejection. The error's `message` is read only if it has not been classified.
+    pub fn rejection(self, message: &str) -> Option<Rejection> {
+        match self {
+            Self::Unclassified => Rejection::in_message(message),
+            Self::NoRejection => None,
+            Self::Rejected(rejection) => Some(rejection),
+        }
+    }
 }
 
 /// Parts of error messages, and what each means. The first match counts.
@@ -54,7 +89,8 @@ const MESSAGES: [(&str, Rejection); 14] = [
 pub const TLS_ALERT: &str = "received fatal alert";
 
 impl Rejection {
-    /// Classifies the text of an error. Returns `None` if it does not show that the member runs.
+    /// Classifies the text of a call that has just failed. Returns `None` if it does not show that
+    /// the member runs. Guards ask the error, the member's view or the inventory instead.
     pub fn in_message(message: &str) -> Option<Self> {
         let mut known = MESSAGES.into_iter();
         let found = known.find(|(part, _)| message.contains(part));
@@ -62,11 +98,8 @@ impl Rejection {
     }
 
     /// Returns true if this is how etcd answers a request without a sufficient user.
-    pub fn is_denial(message: &str) -> bool {
-        matches!(
-            Self::in_message(message),
-            Some(Self::NoUser | Self::PermissionDenied)
-        )
+    pub fn is_denial(self) -> bool {
+        matches!(self, Self::NoUser | Self::PermissionDenied)
     }
 
     /// Returns true if the cause is etcd's own authentication, which all members share.

@@ -91,7 +91,7 @@ impl MemberView {
     /// Returns why the member does not serve this client, if it runs and has said so.
     pub fn rejection(&self) -> Option<Rejection> {
         let error = self.status.as_ref().err().or(self.read.as_ref().err())?;
-        Rejection::in_message(error)
+        self.evidence.error_class.rejection(error)
     }
 
     /// Returns true if the member is healthy for those who may read. etcd checks the permission
@@ -258,6 +258,7 @@ impl ClusterView {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::etcd::ErrorClass;
 
     pub(crate) fn member(
         id: u64,
@@ -343,5 +344,30 @@ pub(super) mod tests {
             Some("connection refused")
         );
         assert!(!view.members[1].is_healthy() && view.members[3].is_healthy());
+    }
+
+    #[test]
+    fn a_saved_member_is_judged_by_its_message_only_if_the_error_has_no_class() {
+        let judged = |message: &str, error_class| {
+            let mut member = member(1, false, Err(message.to_owned()));
+            member.evidence.error_class = error_class;
+            let saved = serde_json::to_value(&member).unwrap();
+            assert_eq!(saved["status"]["Err"], message);
+            let has_class = saved["evidence"].get("errorClass").is_some();
+            assert_eq!(has_class, error_class != ErrorClass::Unclassified);
+            let loaded: MemberView = serde_json::from_value(saved).unwrap();
+            loaded.rejection()
+        };
+        let denied = Rejection::PermissionDenied;
+        assert_eq!(
+            judged("any text", ErrorClass::Rejected(denied)),
+            Some(denied)
+        );
+        assert_eq!(judged("permission denied", ErrorClass::NoRejection), None);
+        assert_eq!(
+            judged("permission denied", ErrorClass::Unclassified),
+            Some(denied)
+        );
+        assert_eq!(judged("connection refused", ErrorClass::Unclassified), None);
     }
 }

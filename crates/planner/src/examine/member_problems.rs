@@ -86,7 +86,7 @@ pub(super) fn of_cluster(view: &ClusterView, status: &ClusterStatus) -> Vec<Find
 fn outage(row: &MemberRow) -> Option<Finding> {
     let name = &row.name;
     let why = row.unhealthy_reason.as_ref()?;
-    let Some(rejection) = row.rejection() else {
+    let Some(rejection) = row.rejection else {
         let message = format!("{name} is not healthy: {why}");
         return Some(Finding::new(FindingId::MemberDown, message).on(row.name_in_commands()));
     };

@@ -33,6 +33,8 @@ pub struct MemberRow {
     pub certificate_days: Option<i64>,
     /// Why it is not healthy.
     pub unhealthy_reason: Option<String>,
+    /// Why its health is unknown, if it runs and does not serve this client.
+    pub rejection: Option<Rejection>,
     /// True if it answers, and reports nothing but the alarms of the cluster.
     pub has_only_alarms: bool,
     /// The state of its Node, if Kubernetes was queried.
@@ -42,11 +44,6 @@ pub struct MemberRow {
 }
 
 impl MemberRow {
-    /// Returns why its health is unknown, if it runs and does not serve this client.
-    pub fn rejection(&self) -> Option<Rejection> {
-        Rejection::in_message(self.unhealthy_reason.as_deref()?)
-    }
-
     /// Returns the name by which etcdha's commands know it, which is its node's if it has one.
     pub(super) fn name_in_commands(&self) -> &str {
         self.host.as_ref().map_or(&self.name, NodeName::as_str)
@@ -154,6 +151,12 @@ pub(super) fn row(
             None
         } else {
             member.problem()
+        },
+        rejection: match &member.status {
+            Ok(_) if info.is_learner => None,
+            // Its health is known if it reports errors, or has reached a quorum for the read.
+            Ok(status) if !status.errors.is_empty() || member.serves_other_users() => None,
+            _ => member.rejection(),
         },
         has_only_alarms: member.status.as_ref().is_ok_and(|status| {
             !status.errors.is_empty() && status.errors.iter().all(|error| error.contains("alarm:"))

@@ -128,7 +128,7 @@ impl ClusterStatus {
         let mut found = diagnose(inventory, members, has_quorum);
         found.retain(|diagnosis| {
             let row = spec.member(&diagnosis.node).and_then(row_of);
-            row.and_then(MemberRow::rejection).is_none() || diagnosis.may_explain_rejection()
+            row.and_then(|row| row.rejection).is_none() || diagnosis.may_explain_rejection()
         });
         let danger = if has_quorum {
             Danger::Warning
@@ -146,7 +146,7 @@ impl ClusterStatus {
     /// Returns true if a voter serves, if only to clients that have a user.
     pub(super) fn has_serving_voter(&self) -> bool {
         self.voters().any(|row| {
-            row.unhealthy_reason.is_none() || row.rejection().is_some_and(Rejection::is_about_user)
+            row.unhealthy_reason.is_none() || row.rejection.is_some_and(Rejection::is_about_user)
         })
     }
 
@@ -157,7 +157,7 @@ impl ClusterStatus {
 
     /// The voters that don't answer, not even with an error, and whether the others are a quorum.
     fn voters_down(&self) -> (Vec<&MemberRow>, bool) {
-        let runs = |row: &&MemberRow| row.live.is_some() || row.rejection().is_some();
+        let runs = |row: &&MemberRow| row.live.is_some() || row.rejection.is_some();
         let (up, down): (Vec<_>, Vec<_>) = self.voters().partition(runs);
         let quorum = Quorum {
             voters: up.len() + down.len(),

@@ -11,7 +11,7 @@ use etcdha_host::node::members_in;
 use etcdha_host::probe::resolve;
 use etcdha_host::{Host, HostPath, Hosts, parallel_map};
 use etcdha_inventory::matching::MatchBy;
-use etcdha_model::etcd::{ClusterView, MemberInfo};
+use etcdha_model::etcd::{ClusterView, Failure, MemberInfo};
 use etcdha_model::{ClusterSpec, EtcdSpec, EtcdUrl, MemberId, MemberSpec, Scheme, Topology};
 
 use super::damaged::read_sound;
@@ -154,7 +154,9 @@ async fn member_list(
     credentials: Option<Credentials>,
 ) -> Result<Vec<MemberInfo>, String> {
     let cluster = Cluster::new(spec.clone(), hosts.clone());
-    let view = observe_without_flags(&cluster, credentials).await?;
+    let view = observe_without_flags(&cluster, credentials)
+        .await
+        .map_err(|failure| failure.message)?;
     let members = view.members.into_iter().filter(|it| !it.is_leftover());
     Ok(members.map(|it| it.info).collect())
 }
@@ -163,7 +165,7 @@ async fn member_list(
 pub(super) async fn observe_without_flags(
     cluster: &Cluster,
     credentials: Option<Credentials>,
-) -> Result<ClusterView, String> {
+) -> Result<ClusterView, Failure> {
     let request = AccessRequest {
         endpoints: Vec::new(),
         cacert: None,
@@ -171,12 +173,11 @@ pub(super) async fn observe_without_flags(
         credentials,
         timeout: TIMEOUT,
     };
-    let access = cluster_access(request, Some(cluster)).map_err(|error| error.to_string())?;
-    let view = observe_all(&access, None)
-        .await
-        .map_err(|error| error.to_string())?;
+    let access = cluster_access(request, Some(cluster))
+        .map_err(|error| Failure::other(error.to_string()))?;
+    let view = observe_all(&access, None).await?;
     if view.foreign().next().is_some() {
-        return Err(view.several_clusters(&access.endpoints).to_string());
+        return Err(view.several_clusters(&access.endpoints).into());
     }
     Ok(view)
 }

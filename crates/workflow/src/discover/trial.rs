@@ -24,7 +24,7 @@ pub enum Trial {
 
 pub async fn try_cluster_file(cluster: &Cluster, credentials: Option<Credentials>) -> Trial {
     let about_user = |rejection: &Rejection| rejection.is_about_user();
-    let why = match observe_without_flags(cluster, credentials).await {
+    let failure = match observe_without_flags(cluster, credentials).await {
         Ok(view) => {
             let mut rejections = view.members.iter().filter_map(MemberView::rejection);
             let answering = view.members.iter().filter(|member| member.status.is_ok());
@@ -36,9 +36,9 @@ pub async fn try_cluster_file(cluster: &Cluster, credentials: Option<Credentials
                 .find(about_user)
                 .map_or(connected, Trial::NeedsUser);
         }
-        Err(why) => why,
+        Err(failure) => failure,
     };
-    if let Some(rejection) = Rejection::in_message(&why).filter(about_user) {
+    if let Some(rejection) = failure.rejection.filter(about_user) {
         return Trial::NeedsUser(rejection);
     }
     let runs = parallel_map(cluster.etcd_members(), |member| {
@@ -46,7 +46,7 @@ pub async fn try_cluster_file(cluster: &Cluster, credentials: Option<Credentials
         node.host.can_run() && node.runs("etcd").unwrap_or(false)
     });
     if runs.contains(&true) {
-        Trial::Failed(why)
+        Trial::Failed(failure.message)
     } else {
         Trial::NoMemberRuns
     }

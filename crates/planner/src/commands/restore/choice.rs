@@ -10,7 +10,6 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::remains::StartFiles;
-use etcdha_model::etcd::Rejection;
 use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, advice};
 
 use super::{cluster, rebuild};
@@ -120,11 +119,7 @@ pub fn choose(inventory: &Inventory, intent: &Intent) -> Result<Choice, Refusal>
         (Goal::Latest, None) => {}
     }
     let (hosts, repair) = (Hosts::of(inventory)?, least_loss(inventory)?);
-    let is_rejected = inventory
-        .etcd
-        .failure()
-        .and_then(Rejection::in_message)
-        .is_some();
+    let is_rejected = inventory.etcd_rejection().is_some();
     // Members that keep this user out look as if they had no quorum.
     if let (Repair::Start(_), Some(view)) = (&repair, hosts.view) {
         ensure_user_is_accepted(view)?;

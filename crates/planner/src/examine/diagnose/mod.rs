@@ -57,12 +57,7 @@ impl fmt::Display for Diagnosis {
 /// Returns the repair for a cluster without a quorum in which no member only has to be started.
 fn last_resort(inventory: &Inventory) -> Option<Fix> {
     // The members that reject this client may well have a quorum.
-    if inventory
-        .etcd
-        .failure()
-        .and_then(Rejection::in_message)
-        .is_some()
-    {
+    if inventory.etcd_rejection().is_some() {
         return None;
     }
     let repair = match least_loss(inventory) {
@@ -77,7 +72,7 @@ fn last_resort(inventory: &Inventory) -> Option<Fix> {
 
 /// Diagnoses all members, if none of them has given a member list.
 pub fn diagnose_outage(inventory: &Inventory) -> Vec<Diagnosis> {
-    let rejection = inventory.etcd.failure().and_then(Rejection::in_message);
+    let rejection = inventory.etcd_rejection();
     if rejection.is_some_and(Rejection::is_about_user) {
         return Vec::new();
     }

@@ -121,7 +121,7 @@ fn members(html: &mut Html, found: &Examination, overview: &Overview) {
     for row in &overview.cluster.members {
         let (class, state) = match &row.unhealthy_reason {
             Some(_) if row.has_only_alarms => ("critical", "alarm"),
-            Some(_) if row.rejection().is_some() => ("warning", "unknown"),
+            Some(_) if row.rejection.is_some() => ("warning", "unknown"),
             Some(_) => ("critical", "down"),
             None => ("good", row.role.as_str()),
         };

@@ -2,7 +2,6 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_model::advice;
-use etcdha_model::etcd::Rejection;
 use etcdha_pki::check::Rule;
 
 use super::Examination;
@@ -40,7 +39,7 @@ impl Examination {
         }
         self.findings.extend(pods::findings(inventory));
         let error = inventory.etcd.failure().unwrap_or("etcd was not asked");
-        let Some(rejection) = Rejection::in_message(error) else {
+        let Some(rejection) = inventory.etcd_rejection() else {
             return self.add(Finding {
                 fix: advice_for_lost_hosts(inventory),
                 ..Finding::new(FindingId::EtcdUnreachable, error)

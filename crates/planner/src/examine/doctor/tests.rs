@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use etcdha_examples::{POD, inventory, only, run_as_service, spec_of, view};
 use etcdha_inventory::host_check::NodeCheckReport;
 use etcdha_inventory::{Access, Certificates, Fact, MemberConfig, Trouble};
+use etcdha_model::etcd::{ErrorClass, Rejection};
 use etcdha_model::host::Rule;
 use etcdha_model::{ExtraArg, MemberId, Refusal, RefusalId};
 use etcdha_pki::check::{CheckRequest, Location, WARN_DAYS, check_lifetime};
@@ -357,6 +358,36 @@ fn pointers(value: &Value, pointer: &str, found: &mut Vec<String>) {
             found,
         );
     }
+}
+
+#[test]
+fn an_outage_is_judged_by_its_message_only_if_it_was_saved_without_a_class() {
+    let judged = |message: &str, etcd_error_class| {
+        let inventory = Inventory {
+            etcd: Fact::Unreadable(message.to_owned()),
+            etcd_error_class,
+            ..Inventory::default()
+        };
+        let saved = inventory.to_json().unwrap();
+        let has_class = etcd_error_class != ErrorClass::Unclassified;
+        assert_eq!(saved.contains("etcdErrorClass"), has_class);
+        Inventory::from_json(saved.as_bytes())
+            .unwrap()
+            .etcd_rejection()
+    };
+    let denied = Rejection::PermissionDenied;
+    assert_eq!(
+        judged("any text", ErrorClass::Rejected(denied)),
+        Some(denied)
+    );
+    assert_eq!(
+        judged("ca.crt: permission denied", ErrorClass::NoRejection),
+        None
+    );
+    assert_eq!(
+        judged("permission denied", ErrorClass::Unclassified),
+        Some(denied)
+    );
 }
 
 proptest! {
