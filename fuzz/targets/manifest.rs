@@ -34,7 +34,7 @@ pub(crate) fn run(bytes: &[u8]) {
             assert_flag_value(&pod, container, &name, Some(VALUE));
         }
         Edit::RemoveFlag { name, .. } => assert_flag_value(&pod, container, &name, None),
-        Edit::SetAnnotation { .. } | Edit::AddMount { .. } | Edit::SetImage { .. } => {}
+        Edit::SetAnnotation { .. } | Edit::AddMount { .. } | Edit::SetImage { .. } | Edit::RepeatFlag { .. } | Edit::RemoveMount { .. } => {}
     }
 }
 
@@ -47,7 +47,9 @@ fn assert_cannot_bootstrap(text: &str) {
 
 fn edit(pick: usize, container: &str, name: &str) -> Edit {
     let (container, name, value) = (container.to_owned(), name.to_owned(), VALUE.to_owned());
-    match pick / NAMES.len() % 5 {
+    match pick / NAMES.len() % 7 {
+5 => Edit::RepeatFlag { container, name, value },
+6 => Edit::RemoveMount { container, mount_path: "/var/lib/etcd".to_owned() },
         0 => Edit::SetFlag {
             container,
             name,

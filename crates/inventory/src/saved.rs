@@ -114,7 +114,12 @@ fn cluster_file_lines(declared: &ClusterSpec) -> Vec<String> {
     spec.ssh.command = None;
     spec.frontend.proxy.stats_password = None;
     let arguments = spec.etcd.extra_args.iter_mut();
-    for argument in arguments.chain(&mut spec.apiserver.extra_args) {
+    let of_components = [
+        &mut spec.apiserver.extra_args,
+        &mut spec.controller_manager.extra_args,
+        &mut spec.scheduler.extra_args,
+    ];
+    for argument in arguments.chain(of_components.into_iter().flatten()) {
         argument.value = shown_value(&argument.name, &argument.value).to_owned();
     }
     let text = spec.render();

@@ -55,6 +55,7 @@ refusal_ids! {
     ChangedMeanwhile "changed-meanwhile",
     ClockSkew "clock-skew",
     ClusterExists "cluster-exists",
+    ComponentSettingUnusable "component-setting-unusable",
     ClusterFileReadOnly "cluster-file-read-only",
     ClusterLives "cluster-lives",
     ClusterStartedEmpty "cluster-started-empty",

@@ -3,6 +3,7 @@
 
 pub(crate) mod apply;
 mod bare;
+mod components;
 mod endpoint;
 mod endpoint_guards;
 mod expired;

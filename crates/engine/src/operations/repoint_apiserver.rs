@@ -1,17 +1,10 @@
 //! Runs the step [`Repoint`].
 
-use std::path::Path;
-
 use etcdha_clients::etcd::Connection;
-use etcdha_host::files;
-use etcdha_host::node::{Node, backup_name};
-use etcdha_manifest::is_attempt_of;
-use etcdha_model::is_recorded_as;
-use etcdha_steps::{FileExpectation, Outcome, Repoint, WriteFile, sha256};
+use etcdha_steps::{Outcome, Repoint};
 
-use super::expectation::expect;
 use super::wait_apiserver::{REQUEST_TIMEOUT, Wait};
-use super::{Operation, backup, static_pod};
+use super::{Operation, replace_manifest};
 use crate::apiserver::etcd_access;
 use crate::context::Context;
 use crate::engine::Progress;
@@ -45,46 +38,7 @@ async fn repoint(
     for endpoint in &access.endpoints {
         Connection::open(endpoint, &access).await?.status().await?;
     }
-    let (node, file) = (context.node(on)?, &repoint.file);
-    let (found, text) = (
-        files::read(node.path(&file.path))?,
-        file.contents.as_bytes(),
-    );
-    if found == text {
-        static_pod::start(&context.hosts, node, &file.path, progress).await?;
-        return Ok(Outcome::Unchanged);
-    }
-    let mut outcome = Outcome::Plain;
-    // The run that retired it has backed up the original.
-    if !is_retired(context, node, file, &found)? {
-        expect(&file.path, &file.expect, Some(&found))?;
-        let mut written = backup::Written::default();
-        written.add(
-            on,
-            &file.path,
-            text,
-            backup::back_up(context, on, &file.path)?,
-        );
-        outcome = written.outcome(Vec::new());
-    }
-    static_pod::replace(&context.hosts, node, &file.path, text, file.mode, progress).await?;
-    Ok(outcome)
-}
-
-/// True if `found` is the interim form of the expected manifest, left by a run that was killed
-/// while the old pod stopped: see [`static_pod::replace`].
-fn is_retired(
-    context: &Context,
-    node: &Node,
-    file: &WriteFile,
-    found: &[u8],
-) -> Result<bool, StepError> {
-    let FileExpectation::Sha256 { hash } = &file.expect else {
-        return Ok(false);
-    };
-    let old = node.read(&backup::backup_by_hash(context, node, &file.path, hash))?;
-    let found = String::from_utf8_lossy(found);
-    Ok(old.is_some_and(|old| is_attempt_of(&found, &String::from_utf8_lossy(&old))))
+    replace_manifest::write(context, on, &repoint.file, progress).await
 }
 
 /// Restores the previous manifest, and waits until its apiserver is ready again.
@@ -94,42 +48,9 @@ async fn restore_manifest(
     repoint: &Repoint,
     outcome: &Outcome,
 ) -> Result<(), StepError> {
-    let (node, file) = (context.node(on)?, &repoint.file);
-    let FileExpectation::Sha256 { hash } = &file.expect else {
-        return Ok(());
-    };
-    // Nothing was to be written.
-    if *hash == sha256(file.contents.as_bytes()) {
-        return Ok(());
-    }
-    let found = files::read_optional(node.path(&file.path))?.unwrap_or_default();
-    let is_ours = is_recorded_as(&found, &file.contents);
-    // Someone else has changed it since, or nothing was written.
-    if sha256(&found) == *hash || !(is_ours || is_retired(context, node, file, &found)?) {
-        return Ok(());
-    }
-    let backup = match outcome.backup() {
-        Some(backup) => backup.to_owned(),
-        // Killed before it was recorded, or written by an earlier run: find it by its hash.
-        None => backup::backup_by_hash(context, node, &file.path, hash),
-    };
-    let old = files::read(node.path(&backup))?;
-    if is_ours {
-        remember_crash(context, node, &file.path, &found)?;
-    }
-    // If this run is killed, the manifest that worked stays.
-    let fallback = if is_ours { &old } else { &found };
-    static_pod::replace_through(
-        &context.hosts,
-        node,
-        &file.path,
-        fallback,
-        &old,
-        file.mode,
-        &drop,
-    )
-    .await?;
-    if !repoint.was_ready {
+    let file = &repoint.file;
+    let is_restored = replace_manifest::put_back(context, on, file, outcome).await?;
+    if !is_restored || !repoint.was_ready {
         return Ok(());
     }
     let seconds = repoint.deadline_seconds;
@@ -139,20 +60,6 @@ async fn restore_manifest(
         file: &file.path,
     };
     wait.run(context, seconds, &|_| {}).await.map(drop)
-}
-
-/// Saves a manifest whose pod did not start. The kubelet remembers how often a pod with this exact
-/// manifest crashed, so the next attempt must write a different one.
-fn remember_crash(
-    context: &Context,
-    node: &Node,
-    path: &Path,
-    text: &[u8],
-) -> Result<(), StepError> {
-    let name = path.file_name().unwrap_or_default().display().to_string();
-    let name = backup_name(Path::new(&format!("{name}.crashed")), &sha256(text));
-    let copy = node.backups(&context.backup_dir).join(name);
-    backup::save_best_effort(&node.path(&copy), text)
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ impl Operation for WaitComponent {
     }
 }
 
-async fn check(
+pub(super) async fn check(
     step: &WaitComponent,
     node: &Node,
     timeout: Duration,

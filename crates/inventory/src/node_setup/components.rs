@@ -1,8 +1,10 @@
 //! The apiserver, the controller manager and the scheduler of a master.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 
-use etcdha_manifest::kubeadm::component::{Component, FlagValues};
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod, DeclaredNames, FlagValues};
 use etcdha_model::NodeName;
 
 use super::FoundFile;
@@ -27,4 +29,29 @@ impl fmt::Debug for ComponentFacts {
             self.node
         )
     }
+}
+
+/// What the masters have of the settings that the cluster file declares, or has declared.
+#[derive(Clone, Debug, Default)]
+pub struct ComponentSettings {
+    /// The flags and volumes that the file had when it was last applied.
+    pub recorded: BTreeMap<Component, DeclaredNames>,
+    /// The components with such settings, on the masters that were reached.
+    pub found: Vec<ConfiguredComponent>,
+}
+
+/// A component, with the paths on its master that its settings name.
+#[derive(Clone, Debug)]
+pub struct ConfiguredComponent {
+    pub facts: ComponentFacts,
+    /// The IDs of its processes.
+    pub processes: Vec<u32>,
+    /// The SHA-256 of each declared file that exists.
+    pub files: BTreeMap<PathBuf, String>,
+    /// True if one of those files was written after its process had started.
+    pub has_newer_file: bool,
+    /// The host paths of the declared volumes that don't exist.
+    pub missing_paths: Vec<PathBuf>,
+    /// The pod that kubeadm would write. It is only collected if a flag was deleted from the file.
+    pub defaults: Option<ComponentPod>,
 }

@@ -19,7 +19,7 @@ use etcdha_pki::CertificateAuthority;
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_steps::FileExpectation;
 
-pub use components::ComponentFacts;
+pub use components::{ComponentFacts, ComponentSettings, ConfiguredComponent};
 pub use front_end::{FrontEndHost, FrontEnds, KernelFacts, UnitFacts};
 pub use packages::{KUBELET_UNIT, PACKAGE_PLACES, PackageHost, RUNTIME_UNIT, Runtime};
 pub use preparation::{HostToPrepare, KernelState, ResolvedName};
@@ -41,6 +41,7 @@ pub enum SetupPart {
     Proxies,
     Dns,
     BackupJobs,
+    Components,
     /// `ClusterNodes::newcomers`.
     Newcomers,
     /// `Inventory::wiping`, for the absent nodes.
@@ -63,6 +64,8 @@ pub struct NodeSetup {
     /// It is absent if there is only one master.
     pub dns: Fact<DnsFacts>,
     pub backup_jobs: Fact<BackupJobs>,
+    /// It is absent if no settings are declared or recorded.
+    pub components: Fact<ComponentSettings>,
 }
 
 /// What gives a kubelet its variables.

@@ -7,6 +7,7 @@ use etcdha_model::{
 };
 
 use super::args::extra_args;
+use super::component::Component;
 use super::etcd::{etcd, path_for_flags};
 use super::{Field, KubeadmApi, KubeadmConfig, KubeadmError, KubeadmEtcd, comment, head, texts};
 use crate::yaml::Yaml;
@@ -30,6 +31,10 @@ pub(super) fn cluster(config: &KubeadmConfig<'_>) -> Result<Yaml, KubeadmError> 
     fields.extend(endpoint(spec)?);
     fields.push(("networking", networking(&spec.networking)));
     fields.push(("apiServer", apiserver(config)?));
+    for component in [Component::ControllerManager, Component::Scheduler] {
+        let settings = component_settings(config, component)?;
+        fields.extend((!settings.is_empty()).then(|| (component.section(), Yaml::Map(settings))));
+    }
     fields.push(("etcd", etcd(config)?));
     if config.api >= KubeadmApi::V1beta4 {
         fields.extend(certificates(&spec.pki));
@@ -78,9 +83,36 @@ fn networking(networking: &NetworkingSpec) -> Yaml {
 
 fn apiserver(config: &KubeadmConfig<'_>) -> Result<Yaml, KubeadmError> {
     let mut fields = vec![("certSANs", texts(cert_sans(config.spec)))];
-    let args = extra_args(config.api, &config.spec.apiserver.extra_args)?;
-    fields.extend(args.map(|args| ("extraArgs", args)));
+    fields.extend(component_settings(config, Component::Apiserver)?);
     Ok(Yaml::Map(fields))
+}
+
+fn component_settings(
+    config: &KubeadmConfig<'_>,
+    component: Component,
+) -> Result<Vec<Field>, KubeadmError> {
+    let (_, declared) = component.declared(config.spec);
+    let args = extra_args(config.api, &declared.extra_args)?;
+    let mut fields = Vec::from_iter(args.map(|args| ("extraArgs", args)));
+    let volumes = declared.extra_volumes.iter().map(|volume| {
+        let mut entry = vec![
+            ("name", Yaml::text(&volume.name)),
+            ("hostPath", Yaml::text(&volume.host_path)),
+            ("mountPath", Yaml::text(&volume.mount_path)),
+        ];
+        entry.extend(volume.read_only.then_some(("readOnly", Yaml::Bool(true))));
+        entry.extend(
+            volume
+                .path_type
+                .iter()
+                .map(|kind| ("pathType", Yaml::text(kind))),
+        );
+        Yaml::Map(entry)
+    });
+    if !declared.extra_volumes.is_empty() {
+        fields.push(("extraVolumes", Yaml::List(volumes.collect())));
+    }
+    Ok(fields)
 }
 
 /// Every name and address at which clients reach an apiserver. Each node's certificate is valid for

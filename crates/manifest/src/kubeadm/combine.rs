@@ -6,13 +6,20 @@
 use etcdha_model::{ClusterSpec, NetworkingSpec};
 use serde_json::{Value, json};
 
+use super::component::Component;
 use super::etcd::split_image;
 use super::merge::{flags, to_text, values};
 use super::user_config::{CLUSTER, INIT, JOIN};
 use super::{ClusterConfiguration, UserConfig};
 
 /// The lists that [`ClusterConfiguration::merge`] joins.
-const LISTS: [&str; 4] = ["certSANs", "extraArgs", "serverCertSANs", "peerCertSANs"];
+const LISTS: [&str; 5] = [
+    "certSANs",
+    "extraArgs",
+    "extraVolumes",
+    "serverCertSANs",
+    "peerCertSANs",
+];
 
 /// What only the cluster file may say, because etcdha writes the members' manifests and the
 /// endpoint's name.
@@ -88,7 +95,14 @@ pub(super) fn combine(
             notes.extend(resolve_release_label(target, document));
             conflicts.extend(foreign_fields(document, target));
             conflicts.extend(other_etcd_repository(document, target, spec));
-            conflicts.extend(other_flags(document, target));
+            for component in Component::ALL {
+                conflicts.extend(other_flags(
+                    document,
+                    target,
+                    component.section(),
+                    component.declared(spec).0,
+                ));
+            }
         }
         fill(target, document, "", &mut conflicts);
     }
@@ -235,9 +249,10 @@ fn other_etcd_repository(own: &Value, users: &Value, spec: &ClusterSpec) -> Opti
 }
 
 /// Finds the flags of the apiserver that have different values. Those may be secret.
-fn other_flags(own: &Value, users: &Value) -> Vec<String> {
+/// `section` is that of a component in kubeadm's configuration, and `key` its key in the cluster file.
+fn other_flags(own: &Value, users: &Value, section: &str, key: &str) -> Vec<String> {
     let [own, users] =
-        [own, users].map(|it| flags(it.pointer("/apiServer/extraArgs")).unwrap_or_default());
+        [own, users].map(|it| flags(it[section].get("extraArgs")).unwrap_or_default());
     let mut names = Vec::from_iter(users.iter().map(|(name, _)| name));
     names.sort();
     names.dedup();
@@ -247,7 +262,7 @@ fn other_flags(own: &Value, users: &Value) -> Vec<String> {
     });
     let conflict = |name| {
         format!(
-            "--{name} has another value in apiServer.extraArgs than in apiserver.extraArgs of the \
+            "--{name} has another value in {section}.extraArgs than in {key}.extraArgs of the \
              cluster file: remove one of them"
         )
     };

@@ -10,6 +10,7 @@ use etcdha_model::PkiSpec;
 use serde_json::{Value, json};
 
 use super::KubeadmApi;
+use super::component::Component;
 use super::component::TRUST_STORES;
 use crate::EtcdSettings;
 use crate::bootstrap::{EXISTING, STATE_FLAG};
@@ -80,7 +81,9 @@ impl ClusterConfiguration {
             self.set("/controlPlaneEndpoint", endpoint)?;
         }
         self.add_names("/apiServer/certSANs", desired)?;
-        self.set_flags("/apiServer/extraArgs", desired)?;
+        for component in Component::ALL {
+            self.merge_component(component, desired)?;
+        }
         if is_moved {
             self.set("/etcd", &desired["etcd"])?;
             self.set_existing()?;
@@ -202,7 +205,7 @@ impl ClusterConfiguration {
     }
 
     /// Sets the desired flags by name. Up to v1beta3 they are a mapping, since v1beta4 a list.
-    fn set_flags(&mut self, pointer: &str, desired: &Value) -> Result<(), String> {
+    pub(super) fn set_flags(&mut self, pointer: &str, desired: &Value) -> Result<(), String> {
         let is_list = desired.pointer(pointer).is_some_and(Value::is_array);
         let desired = flags(desired.pointer(pointer)).unwrap_or_default();
         let mut all = flags(self.document.pointer(pointer)).ok_or_else(|| unexpected(pointer))?;
@@ -268,7 +271,10 @@ impl ClusterConfiguration {
             let data = text("/etcd/local/dataDir").unwrap_or("/var/lib/etcd");
             path.starts_with(certificates.join("etcd")) || path.starts_with(data)
         } else {
-            let volumes = self.document["apiServer"]["extraVolumes"].as_array();
+            let volumes = self
+                .document
+                .pointer(&pointer.replace("extraArgs", "extraVolumes"));
+            let volumes = volumes.and_then(Value::as_array);
             let extra = volumes
                 .into_iter()
                 .flatten()

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::edit::Edit;
 use super::error::PatchError;
 use super::flag_edits::Target;
-use super::mount_edits::{add_mount, set_annotation, set_image};
+use super::mount_edits::{add_mount, remove_mount, set_annotation, set_image};
 use super::splice::{Splice, splice};
 use crate::Position;
 use crate::pod::StaticPod;
@@ -54,6 +54,15 @@ fn apply(text: &str, edit: &Edit) -> Result<String, PatchError> {
             value,
             after,
         } => Target::find(&pod, container)?.add(name, value, after.as_deref())?,
+        Edit::RepeatFlag {
+            container,
+            name,
+            value,
+        } => Target::find(&pod, container)?.insert(name, value, Some(name))?,
+        Edit::RemoveMount {
+            container,
+            mount_path,
+        } => remove_mount(&pod, container, mount_path)?,
         Edit::RemoveFlag { container, name } => Target::find(&pod, container)?.remove(name)?,
         Edit::SetImage { container, image } => set_image(&pod, container, image)?,
         Edit::SetAnnotation { key, value } => set_annotation(&pod, key, value)?,
@@ -91,7 +100,11 @@ fn verify_flag(after: &StaticPod, edit: &Edit, at: Position) -> Result<(), Patch
             ..
         } => (container, name, Some(value.as_str())),
         Edit::RemoveFlag { container, name } => (container, name, None),
-        Edit::SetImage { .. } | Edit::SetAnnotation { .. } | Edit::AddMount { .. } => return Ok(()),
+        Edit::SetImage { .. }
+        | Edit::SetAnnotation { .. }
+        | Edit::AddMount { .. }
+        | Edit::RemoveMount { .. }
+        | Edit::RepeatFlag { .. } => return Ok(()),
     };
     if Target::find(after, container)?.value(name) == wanted {
         Ok(())

@@ -21,6 +21,13 @@ pub enum Edit {
         /// Insert it after this flag if that exists, or else after the last flag.
         after: Option<String>,
     },
+    /// Adds another occurrence of a flag, after the last one.
+    RepeatFlag {
+        container: String,
+        /// The flag, without dashes.
+        name: String,
+        value: String,
+    },
     /// Removes every occurrence of a flag.
     RemoveFlag {
         container: String,
@@ -40,6 +47,11 @@ pub enum Edit {
         container: String,
         /// What to mount where.
         mount: HostMount,
+    },
+    /// Removes the mount at this path, if there is one, and its volume unless another mount uses it.
+    RemoveMount {
+        container: String,
+        mount_path: String,
     },
 }
 

@@ -123,6 +123,16 @@ impl<'a> Target<'a> {
                 name: name.to_owned(),
             });
         }
+        self.insert(name, value, after)
+    }
+
+    /// Inserts a flag, whether or not it is there already.
+    pub(super) fn insert(
+        &self,
+        name: &str,
+        value: &str,
+        after: Option<&str>,
+    ) -> Result<Change, PatchError> {
         let neighbour = self
             .neighbour(after)
             .ok_or_else(|| self.missing("flag at all"))?;

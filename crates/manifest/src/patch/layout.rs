@@ -146,6 +146,11 @@ fn last_leaf(tree: &Tree, node: NodeId) -> NodeId {
 /// The byte range of the whole lines that an item of a block list occupies.
 pub(super) fn item_lines(tree: &Tree, item: NodeId) -> Result<Range<usize>, PatchError> {
     editable_style(tree, item)?;
+    lines_of_entry(tree, item)
+}
+
+/// Like [`item_lines`], for an item that may be a mapping.
+pub(super) fn lines_of_entry(tree: &Tree, item: NodeId) -> Result<Range<usize>, PatchError> {
     if !is_plain_item(tree, item) {
         let at = tree.position(item);
         let (what, instead) = ("an item that shares its line", "one item per line");

@@ -1,5 +1,8 @@
 //! Edits of volumes, mounts, annotations and images.
 
+use std::path::Path;
+
+use etcdha_model::yaml::NodeId;
 use serde_json::{Value, json};
 
 use super::append::{append_entry, append_to_list};
@@ -7,7 +10,7 @@ use super::apply::Change;
 use super::edit::HostMount;
 use super::error::PatchError;
 use super::flag_edits::{find_container, unshared_container, unshared_spec};
-use super::layout::{editable_style, unshared_entry};
+use super::layout::{editable_style, lines_of_entry, unshared_entry};
 use super::splice::Splice;
 use crate::pod::{StaticPod, VolumeSource};
 use crate::yaml::{Yaml, quote_like};
@@ -49,6 +52,81 @@ pub(super) fn add_mount(
         add_volume(pod, mount, &mut change)?;
     }
     Ok(change)
+}
+
+/// Removes a mount, and its volume if no container uses that any more.
+pub(super) fn remove_mount(
+    pod: &StaticPod,
+    container: &str,
+    mount_path: &str,
+) -> Result<Change, PatchError> {
+    let index = find_container(pod, container)?;
+    let mut change = Change::of(pod)?;
+    let mounts = &pod.containers[index].mounts;
+    let Some(position) = mounts
+        .iter()
+        .position(|mount| Path::new(&mount.mount_path.value) == Path::new(mount_path))
+    else {
+        return Ok(change);
+    };
+    let node = unshared_container(pod, index)?;
+    let container = &mut change.expected["spec"]["containers"][index];
+    change.splices.extend(remove_entry(
+        pod,
+        node,
+        "volumeMounts",
+        position,
+        container,
+    )?);
+    let name = &mounts[position].name.value;
+    let spec = &mut change.expected["spec"];
+    let containers = ["containers", "initContainers"]
+        .into_iter()
+        .filter_map(|key| spec[key].as_array())
+        .flatten();
+    let mut left = containers
+        .filter_map(|container| container["volumeMounts"].as_array())
+        .flatten();
+    if !left.any(|mount| mount["name"] == **name)
+        && let Some(position) = pod
+            .volumes
+            .iter()
+            .position(|volume| volume.name.value == *name)
+    {
+        change.splices.extend(remove_entry(
+            pod,
+            unshared_spec(pod)?,
+            "volumes",
+            position,
+            spec,
+        )?);
+    }
+    Ok(change)
+}
+
+/// Removes an entry of the list under `key`, from the text and from the value `expected` of `parent`.
+fn remove_entry(
+    pod: &StaticPod,
+    parent: NodeId,
+    key: &str,
+    position: usize,
+    expected: &mut Value,
+) -> Result<Option<Splice>, PatchError> {
+    let tree = &pod.tree;
+    let list = unshared_entry(tree, parent, key)?;
+    let item = list.and_then(|list| tree.items(list.value).get(position).copied());
+    if let Some(entries) = expected[key]
+        .as_array_mut()
+        .filter(|entries| position < entries.len())
+    {
+        entries.remove(position);
+        // A key whose last entry is gone has no value.
+        if entries.is_empty() {
+            expected[key] = Value::Null;
+        }
+    }
+    item.map(|item| lines_of_entry(tree, item).map(Splice::remove))
+        .transpose()
 }
 
 fn check_mount_path(pod: &StaticPod, index: usize, mount: &HostMount) -> Result<(), PatchError> {

@@ -25,6 +25,7 @@ const MANAGED_FLAGS: [(&str, &str); 12] = [
 
 pub(super) fn check(spec: &ClusterSpec, found: &mut Vec<Diagnostic>) {
     apiserver(spec, found);
+    super::check_components::check(spec, found);
     kubernetes(spec, found);
     networking(spec, found);
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::backup::BackupSpec;
+use super::components::ComponentSpec;
 use super::etcd::EtcdSpec;
 use super::frontend::FrontendSpec;
 use super::kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec};
@@ -50,6 +51,12 @@ pub struct ClusterSpec {
     /// The apiservers in front of this etcd.
     #[schemars(default)]
     pub apiserver: ApiserverSpec,
+    /// The settings of kube-controller-manager on every master.
+    #[serde(default, skip_serializing_if = "ComponentSpec::is_empty")]
+    pub controller_manager: ComponentSpec,
+    /// The settings of kube-scheduler on every master.
+    #[serde(default, skip_serializing_if = "ComponentSpec::is_empty")]
+    pub scheduler: ComponentSpec,
     /// The virtual address in front of the apiservers.
     #[schemars(default)]
     pub frontend: FrontendSpec,
@@ -253,6 +260,8 @@ impl ClusterSpec {
             addons: Vec::new(),
             networking: NetworkingSpec::default(),
             apiserver: ApiserverSpec::default(),
+            controller_manager: ComponentSpec::default(),
+            scheduler: ComponentSpec::default(),
             frontend: FrontendSpec::default(),
             backup: None,
             ssh: SshSpec::default(),
@@ -341,6 +350,16 @@ impl ClusterSpec {
         self.members.iter().filter(|member| !member.is_worker())
     }
 
+    /// Returns the settings of the apiserver, the controller manager and the scheduler, each with its
+    /// key in the cluster file.
+    pub fn components(&self) -> [(&'static str, ComponentSpec); 3] {
+        [
+            ("apiserver", self.apiserver.settings()),
+            ("controllerManager", self.controller_manager.clone()),
+            ("scheduler", self.scheduler.clone()),
+        ]
+    }
+
     /// The address at which every node reaches an apiserver.
     pub fn control_plane_endpoint(&self) -> Option<Endpoint> {
         self.apiserver
@@ -370,6 +389,11 @@ impl ClusterSpec {
         let templates = self.pki.templates.as_mut();
         let stores = self.backup.iter_mut().map(|backup| &mut backup.store);
         let of_store = stores.flat_map(|store| store.ca.iter_mut().chain(&mut store.credentials));
+        let files = [
+            &mut self.apiserver.files,
+            &mut self.controller_manager.files,
+            &mut self.scheduler.files,
+        ];
         for path in [&mut self.pki.dir]
             .into_iter()
             .chain(ca)
@@ -378,6 +402,7 @@ impl ClusterSpec {
             .chain(&mut self.kubeadm.config)
             .chain(&mut self.addons)
             .chain(of_store)
+            .chain(files.into_iter().flatten().map(|file| &mut file.from))
         {
             *path = base.join(path.strip_prefix(".").unwrap_or(path));
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::components::{ComponentFile, ComponentSpec, ExtraVolume};
 use super::etcd::ExtraArg;
 use crate::{Endpoint, Host, KubernetesVersion, Subnets};
 
@@ -32,6 +33,10 @@ pub struct ApiserverSpec {
     pub cert_sans: Vec<String>,
     /// More flags of kube-apiserver, in order; one of the same name overrides kubeadm's.
     pub extra_args: Vec<ExtraArg>,
+    /// Paths of each master that its pod mounts.
+    pub extra_volumes: Vec<ExtraVolume>,
+    /// Files that are copied to each master. It restarts when one of them changes.
+    pub files: Vec<ComponentFile>,
 }
 
 impl Default for ApiserverSpec {
@@ -41,11 +46,29 @@ impl Default for ApiserverSpec {
             control_plane_endpoint: None,
             cert_sans: Vec::new(),
             extra_args: Vec::new(),
+            extra_volumes: Vec::new(),
+            files: Vec::new(),
         }
     }
 }
 
 impl ApiserverSpec {
+    /// Returns the settings that every component of the control plane has.
+    pub fn settings(&self) -> ComponentSpec {
+        ComponentSpec {
+            extra_args: self.extra_args.clone(),
+            extra_volumes: self.extra_volumes.clone(),
+            files: self.files.clone(),
+        }
+    }
+
+    /// Replaces those settings.
+    pub fn set_settings(&mut self, settings: ComponentSpec) {
+        self.extra_args = settings.extra_args;
+        self.extra_volumes = settings.extra_volumes;
+        self.files = settings.files;
+    }
+
     /// Returns the control plane endpoint: the declared one, or else the virtual address with
     /// `port`, which defaults to the apiservers' port.
     pub fn endpoint(&self, vip: Option<IpAddr>, port: Option<u16>) -> Option<Endpoint> {

@@ -6,11 +6,13 @@
 mod backup;
 mod check;
 mod check_backup;
+mod check_components;
 mod check_frontend;
 mod check_kubernetes;
 mod check_members;
 mod check_service;
 mod cluster;
+mod components;
 mod diagnostic;
 mod etcd;
 mod frontend;
@@ -19,6 +21,7 @@ mod image;
 mod kubernetes;
 mod parse;
 mod parse_backup;
+mod parse_components;
 mod parse_frontend;
 mod parse_kubernetes;
 mod pki;
@@ -38,6 +41,7 @@ mod yaml;
 
 pub use backup::{AddressingStyle, BackupSpec, Interval, KeepSpec, StoreSpec, TimeOfDay};
 pub use cluster::{ClusterSpec, MemberSpec, MemberState, Role, SshSpec, Topology, node_path};
+pub use components::{ComponentFile, ComponentSpec, ExtraVolume};
 pub use diagnostic::{CheckedSpec, Diagnostic, SpecError};
 pub use etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 pub use frontend::{

@@ -8,6 +8,7 @@ use super::cluster::{ClusterSpec, MemberSpec, MemberState, Role, SshSpec, Topolo
 use super::diagnostic::{CheckedSpec, Diagnostic, SpecError};
 use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 use super::parse_backup::{self, BACKUP, KEEP, STORE};
+use super::parse_components::{self, COMPONENT};
 use super::parse_frontend::{self, FRONTEND, boolean};
 use super::parse_kubernetes::{self, APISERVER, KUBEADM, KUBERNETES, NETWORKING};
 use super::pki::{CaFiles, PairFiles, PkiFiles, PkiLayout, PkiSpec};
@@ -29,6 +30,8 @@ pub(super) const KEYS: &[(&str, &[&str])] = &[
     ("kubeadm", KUBEADM),
     ("networking", NETWORKING),
     ("apiserver", APISERVER),
+    ("controllerManager", COMPONENT),
+    ("scheduler", COMPONENT),
     ("frontend", FRONTEND),
     ("frontend.proxy", PROXY),
     ("backup", BACKUP),
@@ -50,6 +53,8 @@ const ROOT: &[&str] = &[
     "addons",
     "networking",
     "apiserver",
+    "controllerManager",
+    "scheduler",
     "frontend",
     "backup",
     "ssh",
@@ -195,6 +200,8 @@ fn cluster(reader: &mut Reader<'_>, tree: Item<'_>) -> ClusterSpec {
     spec.addons = Vec::from_iter(texts(reader, &root, "addons").iter().map(PathBuf::from));
     spec.networking = parse_kubernetes::networking(reader, &root);
     spec.apiserver = parse_kubernetes::apiserver(reader, &root);
+    spec.controller_manager = parse_components::section(reader, &root, "controllerManager");
+    spec.scheduler = parse_components::section(reader, &root, "scheduler");
     spec.frontend = parse_frontend::section(reader, &root);
     spec.backup = parse_backup::section(reader, &root);
     let ssh = reader.section("ssh", root.get("ssh"), SSH);

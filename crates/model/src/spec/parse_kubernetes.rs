@@ -1,11 +1,18 @@
 //! Reads the `apiserver`, `kubernetes` and `networking` sections of the cluster file.
 
 use super::kubernetes::{ApiserverSpec, KubernetesSpec, NetworkingSpec, ProxyMode};
-use super::parse::{extra_arg, port, set, texts};
+use super::parse::{port, set, texts};
 use super::reader::{Reader, Section};
 
 /// Keys of the section `apiserver`.
-pub(super) const APISERVER: &[&str] = &["port", "controlPlaneEndpoint", "certSANs", "extraArgs"];
+pub(super) const APISERVER: &[&str] = &[
+    "port",
+    "controlPlaneEndpoint",
+    "certSANs",
+    "extraArgs",
+    "extraVolumes",
+    "files",
+];
 /// Keys of the section `kubernetes`.
 pub(super) const KUBERNETES: &[&str] = &["version", "imageRepository", "proxyMode"];
 /// Keys of the section `kubeadm`.
@@ -24,9 +31,7 @@ pub(super) fn apiserver(reader: &mut Reader<'_>, root: &Section<'_>) -> Apiserve
     set(&mut apiserver.port, port(reader, &section, "port"));
     apiserver.control_plane_endpoint = section.parsed(reader, "controlPlaneEndpoint", ENDPOINT);
     apiserver.cert_sans = texts(reader, &section, "certSANs");
-    for (path, item) in section.list(reader, "extraArgs") {
-        apiserver.extra_args.extend(extra_arg(reader, &path, item));
-    }
+    apiserver.set_settings(super::parse_components::settings(reader, &section));
     apiserver
 }
 

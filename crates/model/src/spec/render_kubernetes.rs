@@ -1,6 +1,7 @@
 //! Renders the `kubernetes`, `networking` and `apiserver` sections of a commented cluster file.
 
 use super::cluster::ClusterSpec;
+use super::components::ComponentSpec;
 use super::kubernetes::{ApiserverSpec, NetworkingSpec, ProxyMode};
 use super::render::{Text, list, scalar};
 
@@ -26,6 +27,19 @@ pub(super) fn kubernetes(text: &mut Text, spec: &ClusterSpec) {
     }
     networking(text, &spec.networking);
     apiserver(text, &spec.apiserver);
+    for (key, component) in [
+        ("controllerManager", &spec.controller_manager),
+        ("scheduler", &spec.scheduler),
+    ] {
+        if !component.is_empty() {
+            text.line(format_args!("{key}:"));
+            text.extra_args(
+                &component.extra_args,
+                "[{name: profiling, value: \"false\"}]",
+            );
+            volumes_and_files(text, component);
+        }
+    }
 }
 
 fn networking(text: &mut Text, networking: &NetworkingSpec) {
@@ -62,4 +76,35 @@ fn apiserver(text: &mut Text, apiserver: &ApiserverSpec) {
         &apiserver.extra_args,
         "[{name: audit-log-maxage, value: \"30\"}]",
     );
+    volumes_and_files(text, &apiserver.settings());
+}
+
+fn volumes_and_files(text: &mut Text, component: &ComponentSpec) {
+    if !component.extra_volumes.is_empty() {
+        text.line("  extraVolumes:");
+    }
+    for volume in &component.extra_volumes {
+        text.line(format_args!("    - name: {}", scalar(&volume.name)));
+        text.line(format_args!(
+            "      hostPath: {}",
+            scalar(&volume.host_path)
+        ));
+        text.line(format_args!(
+            "      mountPath: {}",
+            scalar(&volume.mount_path)
+        ));
+        if volume.read_only {
+            text.line("      readOnly: true");
+        }
+        if let Some(kind) = &volume.path_type {
+            text.line(format_args!("      pathType: {}", scalar(kind)));
+        }
+    }
+    if !component.files.is_empty() {
+        text.line("  files:");
+    }
+    for file in &component.files {
+        let [path, from] = [&file.path, &file.from].map(|path| scalar(&path.to_string_lossy()));
+        text.line(format_args!("    - {{path: {path}, from: {from}}}"));
+    }
 }

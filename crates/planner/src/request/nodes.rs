@@ -1,10 +1,13 @@
 //! What `apply` needs beside the cluster file, to join nodes and to apply add-ons.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use etcdha_formats::packages::Index;
 use etcdha_manifest::kubeadm::UserConfig;
 use etcdha_steps::WriteFile;
+
+use crate::rolling::Policy;
 
 #[derive(Clone, Debug, Default)]
 pub struct NodesRequest {
@@ -17,13 +20,19 @@ pub struct NodesRequest {
     pub packages: Option<Index>,
     /// True at the end of a rebuild by `restore`.
     pub is_restoring: bool,
+    /// What the operator has allowed for restarts of the control plane.
+    pub restarts: Policy,
+    /// True if those restarts are only reported.
+    pub no_restart: bool,
 }
 
-/// The files `kubeadm.config` and `addons`.
+/// The files on the operator's machine that the cluster file names.
 #[derive(Clone, Debug, Default)]
 pub struct Inputs {
     pub kubeadm: UserConfig,
     pub addons: Vec<Addon>,
+    /// The SHA-256 of each file for a component, or why it can't be read. A restore needs none of them.
+    pub component_files: BTreeMap<PathBuf, Result<String, String>>,
 }
 
 #[derive(Clone, Debug)]

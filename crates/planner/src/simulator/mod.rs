@@ -5,6 +5,7 @@
 //! does not compile until somebody has decided what it changes.
 
 mod certificates;
+mod components;
 mod creation;
 mod disks;
 mod earlier;
@@ -171,6 +172,9 @@ impl Simulator {
             Action::EditKubeProxy(edit) => kubernetes::edit_kube_proxy(inventory, &edit.edit),
             Action::ApplyAddon(addon) => kubernetes::apply_addon(inventory, addon),
             Action::RecordRemoval(record) => kubernetes::record_removal(inventory, record),
+            Action::RecordSettings(record) => components::record(inventory, record),
+            Action::ChangeComponent(change) => components::change(inventory, on, change),
+            Action::ProveComponent(proof) => components::start(inventory, on, proof),
             Action::SpreadDns(_) => kubernetes::spread_dns(inventory),
             Action::SetKubeadmState(_) => {
                 if let Some(view) = inventory.kubernetes.known_mut() {

@@ -9,6 +9,7 @@ mod add_user;
 mod allow_kubelet_access;
 mod apply_addon;
 mod bootstrap_kubelet;
+mod change_component;
 mod change_kernel;
 mod chown_files;
 mod clean_frontend;
@@ -52,6 +53,7 @@ mod promote;
 mod pull_image;
 mod put_files;
 mod record_removal;
+mod record_settings;
 mod release_leadership;
 mod reload_service;
 mod remove_dir;
@@ -124,6 +126,7 @@ pub use add_user::AddUser;
 pub use allow_kubelet_access::AllowKubeletAccess;
 pub use apply_addon::ApplyAddon;
 pub use bootstrap_kubelet::BootstrapKubelet;
+pub use change_component::{ChangeComponent, ComponentFileCopy, ProveComponent, Serves};
 pub use change_kernel::ChangeKernel;
 pub use chown_files::ChownFiles;
 pub use clean_frontend::CleanFrontend;
@@ -167,6 +170,7 @@ pub use promote::Promote;
 pub use pull_image::PullImage;
 pub use put_files::{FileToPut, PutFiles};
 pub use record_removal::RecordRemoval;
+pub use record_settings::RecordSettings;
 pub use release_leadership::ReleaseLeadership;
 pub use reload_service::ReloadService;
 pub use remove_dir::RemoveDir;
@@ -422,6 +426,9 @@ actions! {
     KubeadmJoin(Box<KubeadmJoin>),
     /// Waits until a master's scheduler or controller manager serves.
     WaitComponent(WaitComponent),
+    ChangeComponent(Box<ChangeComponent>),
+    ProveComponent(Box<ProveComponent>),
+    RecordSettings(Box<RecordSettings>),
     /// Creates the binding that a new apiserver may need to call the kubelets.
     AllowKubeletAccess(AllowKubeletAccess),
     /// Gives a Node the labels of a master.

@@ -10,6 +10,7 @@
 mod absent;
 mod balancers;
 mod check_hosts;
+mod components;
 mod create;
 mod declare;
 mod endpoint;
@@ -44,6 +45,7 @@ use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::order::{self, OrderRequest};
 use etcdha_planner::commands::apply::still_used::Servers;
 use etcdha_planner::request::{Inputs, NodesRequest, RepointRequest, ServerSelection};
+use etcdha_planner::rolling::Policy;
 use etcdha_steps::{Plan, Receipt, WriteFile};
 use jiff::Timestamp;
 
@@ -126,6 +128,12 @@ impl ApplyRequest {
                 .as_ref()
                 .map(|packages| packages.index().clone()),
             is_restoring: self.is_restoring,
+            restarts: Policy {
+                allow_quorum_risk: self.remove.allow_quorum_risk,
+                is_reviewed: self.is_reviewed,
+                ..Policy::default()
+            },
+            no_restart: self.add.request.existing.no_restart,
         };
         Planning::new(&self.spec, &self.add.options(), request)
     }
@@ -280,7 +288,7 @@ async fn plan_change(
     }
     let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), inventory, &access).await?;
     change.plan.notes.splice(0..0, notes);
-    change.plan.postponed = postponed;
+    change.plan.postponed.extend(postponed);
     change.plan.differences.extend(differences);
     Ok(change)
 }

@@ -1,4 +1,4 @@
-//! What the files `kubeadm.config`, `addons` and `backup.store` mean for the cluster file that names them.
+//! What the files on the operator's machine mean for the cluster file that names them.
 
 use std::path::PathBuf;
 
@@ -48,6 +48,14 @@ pub fn named_file_diagnostics(spec: &ClusterSpec) -> Vec<Diagnostic> {
             .iter()
             .map(|it| diagnostic(Severity::Error, "addons", &it.what)),
     );
+    for (key, component) in spec.components() {
+        for file in component.files {
+            if let Err(error) = files::read(&file.from).map(zeroize::Zeroizing::new) {
+                let why = format!("{}: {}", file.from.display(), error.source);
+                found.push(diagnostic(Severity::Error, &format!("{key}.files"), &why));
+            }
+        }
+    }
     found.extend(missing_store_files(spec));
     found
 }

@@ -9,9 +9,10 @@ use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::RefusalId;
+use etcdha_planner::commands::apply::components;
 use etcdha_planner::commands::apply::order::{Work, add_etcd_names};
 use etcdha_planner::commands::apply::stage::Stage;
-use etcdha_planner::simulator::predict;
+use etcdha_planner::simulator::{changes_members, predict};
 use etcdha_steps::{Plan, Step};
 use tokio::time::{Instant, sleep};
 
@@ -139,6 +140,7 @@ impl phases::Phase for Phase {
                 | Stage::Proxy,
             ) => false,
             Work::Nodes(Stage::Prepare | Stage::BypassProxy) => self.request.packages.is_some(),
+            Work::Nodes(Stage::Components) => self.initial.node_setup.components.known().is_some(),
             Work::Nodes(Stage::Schedule) => self.request.spec.backup.is_some(),
             _ => true,
         }
@@ -157,6 +159,10 @@ impl Predicted for Phase {
     ) -> Result<PlannedPhase<Summary>, ObserveError> {
         let request = &self.request;
         let of_members = match &self.work {
+            Work::Nodes(Stage::Components) if changes_members(earlier) => {
+                let plan = components::announce(&request.planning(), &self.initial)?;
+                return Ok(self.with_context(plan, access));
+            }
             Work::Nodes(stage) => {
                 let inventory = predict(Inventory::clone(&self.initial), earlier);
                 return self.on_nodes(stage, &inventory, access);

@@ -13,6 +13,7 @@ use etcdha_engine::{Context, Events};
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::nodes::{NODE_CA, NodeChecks};
 use etcdha_inventory::{EtcdProcess, Fact, Inventory, Part};
+use etcdha_model::etcd::ErrorClass;
 use etcdha_model::{MemberSpec, NodeName, counted};
 use etcdha_planner::commands::apply::reset::{
     ensure_all_declared, ensure_all_members, ensure_one_cluster,
@@ -230,7 +231,13 @@ async fn observe_members(request: &ApplyRequest) -> Result<Inventory, ObserveErr
                 }
             }
         }
-        access => inventory.etcd = Fact::of(etcd::observe(&access?).await.map(Some)),
+        access => {
+            let observed = etcd::observe(&access?).await;
+            if let Err(error) = &observed {
+                inventory.etcd_error_class = ErrorClass::of(error.rejection());
+            }
+            inventory.etcd = Fact::of(observed.map(Some));
+        }
     }
     Ok(inventory)
 }

@@ -39,6 +39,9 @@ pub(super) async fn add_from_api(
     parts: &[SetupPart],
     inventory: &mut Inventory,
 ) -> Result<(), ObserveError> {
+    if parts.contains(&SetupPart::Components) {
+        Box::pin(super::components::add(request, inventory)).await?;
+    }
     let Some(facts) = inventory.nodes.known_mut() else {
         return Ok(());
     };

@@ -4,26 +4,22 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
 use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::snapshot::StoredCluster;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, service_file};
 use etcdha_host::processes::Process;
-use etcdha_host::{probe, stat, systemd};
+use etcdha_host::{stat, systemd};
 use etcdha_inventory::{DataDirectory, EtcdProcess, EtcdSetup, Fact, HostFacts, Part, StartFile};
 use etcdha_manifest::{EtcdService, EtcdSettings};
 use etcdha_model::{EtcdVersion, MemberSpec};
 use etcdha_steps::REMOVED;
-use jiff::{SignedDuration, Timestamp};
 
 use crate::Cluster;
 use crate::hosts::etcd_service;
 use crate::hosts::etcd_setup::{find_process, read_setup};
-
-/// A process's age is known only in whole seconds, and takes a while to arrive.
-const AGE_TOLERANCE: Duration = Duration::from_secs(3);
+use crate::hosts::files::is_written_after_start;
 
 pub(super) fn add(spec: &Cluster, member: &MemberSpec, parts: &[Part], host: &mut HostFacts) {
     if !parts.contains(&Part::Setups) {
@@ -178,20 +174,7 @@ fn changed_since_start(
         let flags = changed_flags(&setup.settings, started, &unresolved);
         return Ok((!flags.is_empty()).then(|| format!("--{}", flags.join(", --"))));
     };
-    let now = Timestamp::now();
-    let ahead = SignedDuration::from_millis(probe::clock(&node.host)?.ahead);
-    let written = node
-        .modified(&config)?
-        .and_then(|time| Timestamp::try_from(time).ok());
-    let is_newer = written
-        .zip(process.age_seconds)
-        .is_some_and(|(written, age)| {
-            now.duration_since(written)
-                .saturating_add(ahead)
-                .unsigned_abs()
-                + AGE_TOLERANCE
-                < Duration::from_secs(age)
-        });
+    let is_newer = is_written_after_start(node, &config, process)?;
     Ok(is_newer.then(|| config.display().to_string()))
 }
 

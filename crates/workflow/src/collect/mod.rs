@@ -38,9 +38,9 @@ use std::time::{Duration, Instant};
 use etcdha_clients::apiserver::with_quick_reads;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::{Fact, Inventory, Part};
+use etcdha_model::etcd::{ClusterError, ErrorClass};
 use etcdha_planner::simulator::changes_members;
 use etcdha_steps::Step;
-use etcdha_model::etcd::{ClusterError, ErrorClass};
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 

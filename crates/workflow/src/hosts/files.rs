@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
+use etcdha_host::probe;
 use etcdha_manifest::kubeadm::{KubeconfigServerError, server_of};
 use etcdha_model::Endpoint;
 use etcdha_steps::{Action, Target};
+use jiff::{SignedDuration, Timestamp};
 use zeroize::Zeroizing;
 
 use super::services::read_file;
@@ -65,4 +68,29 @@ pub(crate) fn if_readable<T>(result: Result<T, FileError>) -> Result<Option<T>, 
         Err(error) if error.source.kind() == ErrorKind::NotConnected => Err(error),
         result => Ok(result.ok()),
     }
+}
+
+/// A process's age is known only in whole seconds, and takes a while to arrive.
+const AGE_TOLERANCE: Duration = Duration::from_secs(3);
+
+/// Returns true if a file has changed since a process on its host started.
+pub(crate) fn is_written_after_start(
+    node: &Node,
+    path: &Path,
+    process: &Process,
+) -> Result<bool, FileError> {
+    let now = Timestamp::now();
+    let ahead = SignedDuration::from_millis(probe::clock(&node.host)?.ahead);
+    let written = node
+        .modified(path)?
+        .and_then(|time| Timestamp::try_from(time).ok());
+    Ok(written
+        .zip(process.age_seconds)
+        .is_some_and(|(written, age)| {
+            now.duration_since(written)
+                .saturating_add(ahead)
+                .unsigned_abs()
+                + AGE_TOLERANCE
+                < Duration::from_secs(age)
+        }))
 }

@@ -130,6 +130,13 @@ pub(super) fn has_crashed(pod: &Pod<'_>) -> bool {
     logged(pod).is_some_and(|reason| reason.is_fatal)
 }
 
+/// Returns true if the pod of the present manifest has no process, and has logged a fatal message.
+pub(in crate::operations) fn has_exited(node: &Node, name: &str) -> bool {
+    find(node, name).is_some_and(|pod| {
+        has_crashed(&pod) && pod.processes().is_ok_and(|running| running.is_empty())
+    })
+}
+
 /// Returns the fatal message with which a host's etcd pod exited, if any.
 pub fn etcd_failure(node: &Node) -> Option<String> {
     let reason = logged_by_pod(node, ETCD)?;

@@ -36,7 +36,9 @@ use etcdha_host::tcp::probe;
 use etcdha_host::{Hosts, stat, systemd};
 use etcdha_manifest::another_attempt;
 use etcdha_model::host::TcpProbeResult;
-pub(super) use explain::{FirstExit, exit_of_etcd, explain, explain_running, rejected_peer};
+pub(super) use explain::{
+    FirstExit, exit_of_etcd, explain, explain_running, has_exited, rejected_peer,
+};
 pub use explain::{etcd_failure, logged_by_pod};
 pub(super) use pod::{APISERVER, ETCD};
 use pod::{Pod, manifest_at};

@@ -169,7 +169,7 @@ impl ClusterConfiguration {
             .ok_or_else(|| format!("{section}.extraArgs is not written the way kubeadm writes it"))
     }
 
-    fn set_extra_args(
+    pub(super) fn set_extra_args(
         &mut self,
         api: KubeadmApi,
         component: Component,

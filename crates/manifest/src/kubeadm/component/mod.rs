@@ -4,11 +4,15 @@
 //! The pods are compared as whole documents, so a field that etcdha has never heard of is carried
 //! over like any other. `adapt.rs` replaces what belongs to the running master's host, `compare.rs`
 //! lists the differences and makes the patch for kubeadm, `files.rs` finds what the pod needs on
-//! its host, and `adopt.rs` records the differences in kubeadm's configuration.
+//! its host, and `adopt.rs` records the differences in kubeadm's configuration. `declared.rs` gives
+//! the pod and that configuration what the cluster file declares.
+
+use etcdha_model::{ClusterSpec, ComponentSpec};
 
 mod adapt;
 mod adopt;
 mod compare;
+mod declared;
 mod files;
 mod flex_volumes;
 #[cfg(test)]
@@ -27,6 +31,7 @@ use crate::{ATTEMPT_ANNOTATION, ManifestError};
 
 pub use adapt::{HostChange, NotAdaptable};
 pub use compare::Difference;
+pub use declared::DeclaredNames;
 pub(super) use files::files_named_by;
 pub use files::{HostVolume, NamedFile};
 pub use flex_volumes::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
@@ -71,6 +76,16 @@ impl Component {
     /// The path at which kubeadm writes its manifest.
     pub fn manifest(self) -> String {
         format!("/etc/kubernetes/manifests/{}.yaml", self.name())
+    }
+
+    /// Returns its key in the cluster file, and what that declares for it.
+    pub fn declared(self, spec: &ClusterSpec) -> (&'static str, ComponentSpec) {
+        let [apiserver, controller_manager, scheduler] = spec.components();
+        match self {
+            Self::Apiserver => apiserver,
+            Self::ControllerManager => controller_manager,
+            Self::Scheduler => scheduler,
+        }
     }
 
     /// Its section in a ClusterConfiguration.

@@ -260,6 +260,10 @@ prop_compose! {
         spec.pki.templates = Some(texts.1.into());
         spec.apiserver.port = ports.3;
         spec.apiserver.extra_args = spec.etcd.extra_args.clone();
+        spec.scheduler.extra_args = spec.etcd.extra_args.clone();
+        let path = format!("/etc/{}", ports.3);
+        spec.controller_manager.files = vec![crate::ComponentFile { path: path.clone().into(), from: spec.pki.dir.clone() }];
+        spec.apiserver.extra_volumes = vec![crate::ExtraVolume { name: "a".into(), host_path: path.clone(), mount_path: path, read_only: endpoint.is_some(), path_type: endpoint.map(|_| "File".into()) }];
         spec.apiserver.cert_sans = sans;
         let endpoints = ["api.example.com:443", "[fd00:ffff::1]:6443"];
         spec.apiserver.control_plane_endpoint =

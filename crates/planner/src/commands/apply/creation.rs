@@ -117,6 +117,10 @@ impl Phase {
             Self::Init => {
                 // The first master needs only its own part of the front end.
                 let mut plan = Stage::Frontend.plan(request, inventory)?;
+                let (_, facts) = require_nodes(inventory)?;
+                // The earlier steps may still run beside `kubeadm init`, which needs these files.
+                plan.steps
+                    .splice(0..0, super::components::first_files(request, facts)?);
                 plan.steps
                     .push(init(inventory, InitPart::Cluster)?.independent());
                 plan

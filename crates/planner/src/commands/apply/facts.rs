@@ -5,7 +5,9 @@ use etcdha_inventory::nodes::{KubeadmFacts, NodeFacts};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeconfigServerError, server_of};
 use etcdha_manifest::proxy_variables::bypass;
 use etcdha_model::request::{Query, WorkflowRequest};
-use etcdha_model::{ClusterSpec, Endpoint, NodeName, Refusal, RefusalId, Topology, advice};
+use etcdha_model::{
+    ClusterSpec, ComponentSpec, Endpoint, NodeName, Refusal, RefusalId, Topology, advice,
+};
 use etcdha_steps::{Action, ApiClient, Plan, UpdateKubeadmConfig};
 
 use super::preflight::topology_differs;
@@ -66,7 +68,8 @@ pub fn kubeadm(
         etcd_pods: Vec::new(),
     };
     let update = match shared_endpoint(spec) {
-        Some(_) => update::plan(spec, &observed)?,
+        // `components.rs` records those settings, once the masters have served with them.
+        Some(_) => update::plan(&without_component_settings(spec), &observed)?,
         None => Plan::default(),
     };
     let config = match update.steps.first().map(|step| &step.action) {
@@ -112,4 +115,12 @@ pub fn unreadable_kubeconfig(node: &NodeName, path: &str, why: &KubeconfigServer
         format!("{node}: {path}: {why}"),
         "repair that file",
     )
+}
+
+fn without_component_settings(spec: &ClusterSpec) -> ClusterSpec {
+    let mut spec = spec.clone();
+    spec.apiserver.set_settings(ComponentSpec::default());
+    spec.controller_manager = ComponentSpec::default();
+    spec.scheduler = ComponentSpec::default();
+    spec
 }

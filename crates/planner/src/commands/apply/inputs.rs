@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::node_setup::FoundFile;
+use etcdha_model::ComponentFile;
 
 use crate::request::{Addon, Inputs};
 use etcdha_manifest::kubeadm::{UserConfig, check_objects};
@@ -30,6 +31,10 @@ pub fn parse_inputs(spec: &ClusterSpec, files: &InputFiles) -> Result<Inputs, Re
                 fix,
             )
         })?;
+    }
+    for file in component_files(spec) {
+        let digest = contents(files, &file.from).map(|bytes| hex(&Sha256::digest(bytes)));
+        inputs.component_files.insert(file.from.clone(), digest);
     }
     Ok(inputs)
 }
@@ -73,7 +78,23 @@ pub type InputFiles = BTreeMap<PathBuf, Result<FoundFile, String>>;
 
 /// Lists the files on the operator's machine that `apply` reads.
 pub fn input_paths(spec: &ClusterSpec) -> impl Iterator<Item = &PathBuf> {
-    spec.kubeadm.config.iter().chain(&spec.addons)
+    let of_components = component_files(spec).map(|file| &file.from);
+    spec.kubeadm
+        .config
+        .iter()
+        .chain(&spec.addons)
+        .chain(of_components)
+}
+
+/// Lists the files of all components of the control plane.
+pub fn component_files(spec: &ClusterSpec) -> impl Iterator<Item = &ComponentFile> {
+    [
+        &spec.apiserver.files,
+        &spec.controller_manager.files,
+        &spec.scheduler.files,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 fn contents<'a>(files: &'a InputFiles, path: &Path) -> Result<&'a [u8], String> {

@@ -9,6 +9,7 @@ pub mod addons;
 pub mod backups;
 pub mod certificates;
 pub mod clients;
+pub mod components;
 pub mod create;
 pub mod creation;
 pub mod defaults;

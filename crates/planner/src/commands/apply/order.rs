@@ -32,10 +32,12 @@
 //!     apiservers that lack a member are repointed instead, while the new apiservers serve.
 //! 18. An apiserver that a killed run has left drained is used again.
 //! 19. Each absent node is drained, loses its member, and is reset. Its successors are there by now.
-//! 20. Members restart for a newer release, and then for other settings. The turns of a member that
+//! 20. The components of the control plane restart with the settings of the file, and the members'
+//!     certificates get the declared names. By now the masters are those of the file.
+//! 21. Members restart for a newer release, and then for other settings. The turns of a member that
 //!     has yet to join can't be predicted. So after a change of members these phases are only
 //!     announced, and `release/ahead.rs` checks the members that stay.
-//! 21. The hosts get the schedule of `backup:`. Its first snapshot shows the cluster as the run
+//! 22. The hosts get the schedule of `backup:`. Its first snapshot shows the cluster as the run
 //!     leaves it.
 //!
 //! `reset` uses the phases for absent nodes while a master remains. Otherwise it only wipes each host
@@ -136,6 +138,7 @@ pub fn of_apply(
     phases.extend(restart);
     phases.push(Work::Nodes(Stage::RestoreApiservers));
     phases.extend(healthy);
+    phases.push(Work::Nodes(Stage::Components));
     phases.extend(last_phases(request, options, inventory)?);
     Ok(phases)
 }

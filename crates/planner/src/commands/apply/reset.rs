@@ -2,7 +2,6 @@
 
 use etcdha_inventory::matching::node_of_member;
 use etcdha_inventory::{Fact, Inventory, MANIFEST_DIR};
-use etcdha_model::etcd::Rejection;
 use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId, advice};
 
 use crate::guards::health::rejected_by;
@@ -55,7 +54,7 @@ pub fn ensure_all_declared(spec: &ClusterSpec, inventory: &Inventory) -> Result<
     let view = match &inventory.etcd {
         Fact::Known(view) => view,
         Fact::Unreadable(error) => {
-            let rejection = Rejection::in_message(error);
+            let rejection = inventory.etcd_rejection();
             return rejection.map_or(Ok(()), |rejection| {
                 Err(rejected_by("etcd", rejection, error))
             });

@@ -57,6 +57,8 @@ pub enum Stage {
     SpreadDns,
     /// Resets the host of an absent node, and deletes its Node.
     Reset(NodeName),
+    /// Restarts the components of the control plane with the settings of the file.
+    Components,
     /// Adds the declared names to the certificates of etcd's members.
     MemberCertificates,
     /// Installs, updates or removes the schedule of `backup:`.
@@ -76,6 +78,7 @@ impl Stage {
             Self::Proxy => &[SetupPart::Proxies],
             Self::SpreadDns => &[SetupPart::Dns],
             Self::Reset(_) => &[SetupPart::Leaving],
+            Self::Components => &[SetupPart::Components],
             Self::MemberCertificates => &[SetupPart::Certificates],
             Self::Schedule => &[SetupPart::BackupJobs],
             Self::Declare
@@ -112,6 +115,7 @@ impl Stage {
             Self::RestoreApiservers => "undrain an apiserver",
             Self::Drain(_) => "drain a node",
             Self::Reset(_) => "reset a node",
+            Self::Components => "change the settings of the control plane",
             Self::MemberCertificates => "add names to etcd's certificates",
             Self::Schedule => "update the backup schedule",
         }
@@ -155,6 +159,7 @@ impl Stage {
                 setup,
                 &[Server::Member, Server::Peer],
             )?),
+            Self::Components => super::components::plan(request, inventory)?,
             Self::Schedule => backups::plan(request, setup)?,
         };
         Ok(Plan {

@@ -81,7 +81,8 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     planner::preflight::check_nodes(&facts)?;
     let mut lacking = Vec::new();
     for path in needed_files(&config) {
-        if !stat::exists(node.path(&path))? {
+        let is_declared = planner::inputs::component_files(spec).any(|file| file.path == path);
+        if !is_declared && !stat::exists(node.path(&path))? {
             lacking.push(path);
         }
     }

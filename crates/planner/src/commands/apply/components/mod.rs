@@ -1,0 +1,347 @@
+//! Gives the apiservers, controller managers and schedulers the flags, volumes and files that the cluster
+//! file declares. `edit.rs` works out what one master lacks, and this file orders the restarts.
+//!
+//! For each component, the masters take turns. A failed turn is undone and ends the run, so the masters
+//! after it are not touched. kubeadm's configuration is changed last, because `kubeadm upgrade` and new
+//! masters must not get a setting with which no master has served.
+//!
+//! Invariant: a setting is removed only if the cluster's record shows that the file has declared it. The
+//! record gains a name before the first turn, and loses one only after all masters have had theirs.
+
+mod edit;
+#[cfg(test)]
+mod tests;
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::node_setup::{ComponentSettings, ConfiguredComponent};
+use etcdha_inventory::nodes::ClusterNodes;
+use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_manifest::kubeadm::component::{Component, DeclaredNames};
+use etcdha_model::{ClusterSpec, ComponentSpec, Refusal, RefusalId, counted, without_secret};
+use etcdha_steps::{
+    Action, ChangeComponent, CopySecret, Plan, ProveComponent, RecordSettings, Serves, Step,
+    Target, UpdateKubeadmConfig, WaitComponent,
+};
+
+use crate::Planning;
+use crate::guards::known::{require, require_cluster, require_nodes};
+use crate::request::NodesRequest;
+use crate::rolling::{Rolling, Situation, Surroundings};
+use edit::Turn;
+
+/// The longest wait for a restarted component, in seconds. The API may be down meanwhile.
+const START_TIMEOUT: u64 = 180;
+
+/// What the file asks of one component.
+struct Wanted {
+    component: Component,
+    /// Its key in the cluster file.
+    key: &'static str,
+    declared: ComponentSpec,
+    recorded: DeclaredNames,
+    /// The recorded names that the file no longer has.
+    deleted: DeclaredNames,
+}
+
+impl Wanted {
+    fn of(spec: &ClusterSpec, settings: &ComponentSettings, component: Component) -> Self {
+        let (key, declared) = component.declared(spec);
+        let recorded = settings
+            .recorded
+            .get(&component)
+            .cloned()
+            .unwrap_or_default();
+        let deleted = recorded.without(&DeclaredNames::of(&declared));
+        Self {
+            component,
+            key,
+            declared,
+            recorded,
+            deleted,
+        }
+    }
+
+    /// Returns kubeadm's configuration with these settings.
+    fn configuration(&self, text: &str) -> Result<ClusterConfiguration, Refusal> {
+        let (mut config, api) =
+            ClusterConfiguration::parse(text).map_err(|why| self.not_recordable(&why))?;
+        config
+            .declare(api, self.component, &self.declared, &self.deleted)
+            .map_err(|why| self.not_recordable(&why))?;
+        Ok(config)
+    }
+
+    fn not_recordable(&self, why: &str) -> Refusal {
+        let what = format!(
+            "kubeadm-config can't get the settings under {}: {why}",
+            self.key
+        );
+        let fix = "correct the cluster file, or that ConfigMap: kubectl -n kube-system edit configmap kubeadm-config";
+        Refusal::new(RefusalId::KubeadmConfigByHand, what, fix)
+    }
+}
+
+/// Returns kubeadm's configuration without a component's deleted flags, if it has any. What kubeadm
+/// renders from it shows whether such a flag has a default.
+///
+/// # Errors
+/// The configuration can't be edited.
+pub fn without_deleted_flags(
+    spec: &ClusterSpec,
+    facts: &ClusterNodes,
+    settings: &ComponentSettings,
+    component: Component,
+) -> Result<Option<ClusterConfiguration>, Refusal> {
+    let wanted = Wanted::of(spec, settings, component);
+    (!wanted.deleted.flags.is_empty())
+        .then(|| wanted.configuration(&facts.kubeadm.text))
+        .transpose()
+}
+
+/// Returns true if a component has to restart, so that the plan needs [`Surroundings::NEEDS`].
+///
+/// # Errors
+/// A setting can't work.
+pub fn is_restart_due(
+    request: &Planning<NodesRequest>,
+    facts: &ClusterNodes,
+    settings: &ComponentSettings,
+) -> Result<bool, Refusal> {
+    let mut is_due = false;
+    for component in Component::ALL {
+        is_due |= !edit::turns(
+            request,
+            facts,
+            &Wanted::of(&request.spec, settings, component),
+            settings,
+        )?
+        .is_empty();
+    }
+    Ok(is_due)
+}
+
+/// Says what will change, for a run that changes the members first. The turns of masters that have yet
+/// to join can't be predicted.
+///
+/// # Errors
+/// A setting can't work on a master that runs now.
+pub fn announce(request: &Planning<NodesRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
+    let mut plan = Plan::default();
+    let Some(settings) = require(
+        &inventory.node_setup.components,
+        "the settings of the control plane",
+    )?
+    else {
+        return Ok(plan);
+    };
+    let (_, facts) = require_nodes(inventory)?;
+    for component in Component::ALL {
+        let wanted = Wanted::of(&request.spec, settings, component);
+        let turns = edit::turns(request, facts, &wanted, settings)?;
+        describe(&mut plan, request, &wanted, &turns);
+        if !turns.is_empty() && !request.no_restart {
+            plan.notes.push(format!(
+                "Afterwards, each {} restarts in turn with the settings of the file.",
+                component.name()
+            ));
+        }
+    }
+    Ok(plan)
+}
+
+pub(super) fn plan(
+    request: &Planning<NodesRequest>,
+    inventory: &Inventory,
+) -> Result<Plan, Refusal> {
+    let mut plan = Plan::default();
+    let Some(settings) = require(
+        &inventory.node_setup.components,
+        "the settings of the control plane",
+    )?
+    else {
+        return Ok(plan);
+    };
+    let (_, facts) = require_nodes(inventory)?;
+    let mut config = facts.kubeadm.text.clone();
+    for component in Component::ALL {
+        let wanted = Wanted::of(&request.spec, settings, component);
+        let turns = edit::turns(request, facts, &wanted, settings)?;
+        describe(&mut plan, request, &wanted, &turns);
+        if request.no_restart && !turns.is_empty() {
+            continue;
+        }
+        let names = DeclaredNames::of(&wanted.declared);
+        let all_names = names.union(&wanted.recorded);
+        plan.steps
+            .extend(record(facts, component, &wanted.recorded, &all_names));
+        if !turns.is_empty() {
+            let restarts = take_turns(request, inventory, turns)?;
+            plan.steps.extend(restarts.steps);
+            plan.notes.extend(restarts.notes);
+        }
+        update_kubeadm_config(&mut plan, facts, &wanted, &mut config)?;
+        // A master that can't be reached may still have a deleted setting.
+        let reached = settings
+            .found
+            .iter()
+            .filter(|found| found.facts.component == component);
+        if reached.count() >= request.spec.control_planes().count() {
+            plan.steps
+                .extend(record(facts, component, &all_names, &names));
+        }
+    }
+    Ok(plan)
+}
+
+fn describe(plan: &mut Plan, request: &NodesRequest, wanted: &Wanted, turns: &[Turn<'_>]) {
+    let program = wanted.component.name();
+    if turns.is_empty() {
+        return;
+    }
+    if request.no_restart {
+        plan.postponed.push(format!(
+            "--no-restart postpones the restart of {program} with the settings under {}.",
+            wanted.key
+        ));
+        return;
+    }
+    for change in turns.iter().flat_map(|turn| &turn.changes) {
+        plan.add_detail(format!("{program}: {change}"));
+    }
+    if turns.iter().any(|turn| turn.changes_encryption) {
+        plan.notes.push("An apiserver can't read a Secret that another has encrypted with a key that it lacks. Add a new key after the present ones, apply that, and only then move it to the first place.".to_owned());
+    }
+    plan.differences.push(format!(
+        "Each {program} runs with the settings of the file."
+    ));
+}
+
+fn record(
+    facts: &ClusterNodes,
+    component: Component,
+    before: &DeclaredNames,
+    after: &DeclaredNames,
+) -> Option<Step> {
+    let record = RecordSettings {
+        api: facts.api.clone(),
+        component,
+        before: before.clone(),
+        after: after.clone(),
+    };
+    (before != after).then(|| Step::new(Target::Cluster, Action::RecordSettings(Box::new(record))))
+}
+
+fn take_turns(
+    request: &Planning<NodesRequest>,
+    inventory: &Inventory,
+    turns: Vec<Turn<'_>>,
+) -> Result<Plan, Refusal> {
+    let (spec, view) = require_cluster(inventory)?;
+    let deadline_seconds = request.wait_seconds.min(START_TIMEOUT);
+    let surroundings = Surroundings::of(inventory, deadline_seconds)?;
+    let mut rolling = Rolling::new(Situation::new(spec, view, &surroundings), request.restarts)?;
+    for turn in turns {
+        let ConfiguredComponent {
+            facts, processes, ..
+        } = turn.found;
+        let (node, program) = (&facts.node, facts.component.name());
+        let apiserver = surroundings
+            .apiserver(node)
+            .filter(|_| facts.component == Component::Apiserver);
+        let elected = etcdha_inventory::control_plane::ELECTED
+            .iter()
+            .find(|elected| elected.name == program);
+        let serves = match (apiserver, elected) {
+            (Some(apiserver), _) => Serves::Apiserver(apiserver.wait.clone()),
+            (None, Some(elected)) => Serves::Other(WaitComponent {
+                program: program.to_owned(),
+                port: elected.port,
+                deadline_seconds,
+            }),
+            (None, None) => {
+                let what = format!("the apiserver of {node} can't be asked whether it serves");
+                let fix = format!("check its manifest, and the cluster's CA on {node}");
+                return Err(Refusal::new(RefusalId::HostUnexpected, what, fix));
+            }
+        };
+        let ready = apiserver.filter(|apiserver| apiserver.is_ready);
+        let has_served = apiserver.map_or(!processes.is_empty(), |_| ready.is_some());
+        let change = ChangeComponent {
+            manifest: turn.manifest,
+            files: turn.files,
+            serves: has_served.then(|| serves.clone()),
+        };
+        let proof = ProveComponent {
+            serves,
+            old_processes: processes.clone(),
+        };
+        rolling.drained(ready, |rolling| {
+            rolling
+                .plan
+                .steps
+                .push(Step::new(node, Action::ChangeComponent(Box::new(change))));
+            rolling
+                .plan
+                .steps
+                .push(Step::new(node, Action::ProveComponent(Box::new(proof))));
+        })?;
+    }
+    Ok(rolling.plan)
+}
+
+/// `text` is the configuration as the earlier steps leave it.
+fn update_kubeadm_config(
+    plan: &mut Plan,
+    facts: &ClusterNodes,
+    wanted: &Wanted,
+    text: &mut String,
+) -> Result<(), Refusal> {
+    let config = wanted.configuration(text)?;
+    if !plan.is_empty() {
+        let skipped = config.skipped.iter().map(|note| without_secret(note));
+        plan.notes.extend(skipped.map(|note| {
+            format!("kubeadm upgrade will not keep a flag. In kubeadm-config, {note}.")
+        }));
+    }
+    if config.changes.is_empty() {
+        return Ok(());
+    }
+    let after = config.text().map_err(|why| wanted.not_recordable(&why))?;
+    let update = UpdateKubeadmConfig {
+        url: facts.api.url.clone(),
+        credentials: facts.api.credentials.clone(),
+        before: std::mem::replace(text, after.clone()),
+        after,
+        what: Some(format!(
+            "make {} for {}",
+            counted(config.changes.len(), "change"),
+            wanted.component.name()
+        )),
+    };
+    plan.steps.push(Step::new(
+        Target::Cluster,
+        Action::UpdateKubeadmConfig(update),
+    ));
+    Ok(())
+}
+
+/// Returns the steps that give the first master of a new cluster the files of its components.
+pub(super) fn first_files(
+    request: &Planning<NodesRequest>,
+    facts: &ClusterNodes,
+) -> Result<Vec<Step>, Refusal> {
+    let mut steps = Vec::new();
+    for (key, declared) in request.spec.components() {
+        for file in declared.files {
+            edit::digest_of(request, key, &file)?;
+            steps.push(Step::new(
+                &facts.source,
+                Action::CopySecret(CopySecret {
+                    from: file.from,
+                    path: file.path,
+                }),
+            ));
+        }
+    }
+    Ok(steps)
+}
