@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::{ApiAccess, BootstrapToken, Credentials, accepts_credentials};
 use etcdha_host::node::Node;
 use etcdha_host::{files, stat};
+use etcdha_model::ApiserverUrl;
 use etcdha_steps::{JoinPart, KUBELET_CONF, KubeadmJoin, Outcome};
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -83,7 +84,7 @@ async fn call(
     );
     let mut args = [&["kubeadm", "join"], phase, &["--config", KUBEADM_CONFIG]].concat();
     args.extend((!step.ignored_checks.is_empty()).then_some(ignored.as_str()));
-    let discovery = discovery(step, access, token);
+    let discovery = discovery(&step.server, &access.credentials.ca, &token.text);
     let patches = patch_files(step, node)?;
     let mut files = vec![
         (KUBEADM_CONFIG, step.config.as_bytes()),
@@ -117,10 +118,10 @@ fn patch_files(step: &KubeadmJoin, node: &Node) -> Result<Vec<(String, Vec<u8>)>
 }
 
 /// With a file, kubeadm need not wait until the controller manager has signed `cluster-info`.
-fn discovery(step: &KubeadmJoin, access: &ApiAccess, token: &BootstrapToken) -> Zeroizing<String> {
+pub(super) fn discovery(server: &ApiserverUrl, ca: &[u8], token: &str) -> Zeroizing<String> {
     let cluster = json!({
-        "server": step.server.to_string(),
-        "certificate-authority-data": STANDARD.encode(&access.credentials.ca),
+        "server": server.to_string(),
+        "certificate-authority-data": STANDARD.encode(ca),
     });
     let config = json!({
         "apiVersion": "v1",
@@ -128,7 +129,7 @@ fn discovery(step: &KubeadmJoin, access: &ApiAccess, token: &BootstrapToken) -> 
         "current-context": "join",
         "contexts": [{"name": "join", "context": {"cluster": "kubernetes", "user": "join"}}],
         "clusters": [{"name": "kubernetes", "cluster": cluster}],
-        "users": [{"name": "join", "user": {"token": token.text.as_str()}}],
+        "users": [{"name": "join", "user": {"token": token}}],
     });
     Zeroizing::new(config.to_string())
 }

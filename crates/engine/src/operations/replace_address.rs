@@ -3,7 +3,7 @@
 use etcdha_clients::apiserver::ApiAccess;
 use etcdha_model::kubernetes::config_map_path;
 use etcdha_model::replace_word;
-use etcdha_steps::{Outcome, ReplaceAddress};
+use etcdha_steps::{Outcome, PublishFrontend, ReplaceAddress};
 use serde_json::json;
 
 use super::Operation;
@@ -16,9 +16,10 @@ use crate::error::StepError;
 use crate::poll::Poll;
 
 /// Namespace, name and key. kube-proxy comes last, because its pods must restart.
-const PLACES: [[&str; 3]; 3] = [
+const PLACES: [[&str; 3]; 4] = [
     ["kube-system", "kubeadm-config", "ClusterConfiguration"],
     ["kube-public", "cluster-info", "kubeconfig"],
+    PublishFrontend::LOCATION,
     ["kube-system", "kube-proxy", "kubeconfig.conf"],
 ];
 

@@ -37,6 +37,8 @@ pub struct ClusterNodes {
     /// The ConfigMaps that hold a kubeconfig.
     pub config_maps: Vec<ConfigMapFacts>,
     pub kube_proxy: KubeProxyFacts,
+    /// The front end's file in `cluster-info`.
+    pub published_frontend: Option<String>,
     /// The digests of the add-ons that were applied, by name.
     pub addons: Value,
     /// The Nodes that are neither among `nodes` nor among `absent`.

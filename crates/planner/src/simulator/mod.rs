@@ -183,6 +183,7 @@ impl Simulator {
             }
             Action::BootstrapKubelet(step) => nodes::bootstrap_kubelet(inventory, on, step),
             Action::SetServer(set) => nodes::set_server(inventory, on, set),
+            Action::PublishFrontend(step) => nodes::publish_frontend(inventory, step),
             Action::SetConfigMapServer(set) => nodes::set_config_map_server(inventory, set),
             Action::CopyFromMaster(copy) => {
                 nodes::copy_shared_files(inventory, on);
@@ -266,6 +267,7 @@ impl Simulator {
             | Action::DrainNode(_)
             | Action::ReleaseLeadership(_)
             | Action::PullImage(_)
+            | Action::JoinWithToken(_)
             | Action::ForceRaftSnapshot(_)
             | Action::SetClusterInfoCa(_) => {}
         }

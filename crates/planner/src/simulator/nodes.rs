@@ -5,7 +5,8 @@ use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, Missing, NodeFacts};
 use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_steps::{
-    BootstrapKubelet, KUBELET_CONF, SetConfigMapServer, SetDrained, SetServer, Step,
+    BootstrapKubelet, KUBELET_CONF, PublishFrontend, SetConfigMapServer, SetDrained, SetServer,
+    Step,
 };
 
 fn present<'a>(inventory: &'a mut Inventory, on: Option<&NodeName>) -> Option<&'a mut NodeFacts> {
@@ -27,6 +28,12 @@ pub(super) fn set_config_map_server(inventory: &mut Inventory, set: &SetConfigMa
     for map in maps.filter(|found| found.map.location()[1] == set.name) {
         map.server = set.to.endpoint();
         map.is_restart_due = false;
+    }
+}
+
+pub(super) fn publish_frontend(inventory: &mut Inventory, step: &PublishFrontend) {
+    if let Some(facts) = inventory.nodes.known_mut() {
+        facts.published_frontend.clone_from(&step.to);
     }
 }
 

@@ -35,6 +35,7 @@ mod install_ca;
 mod install_files;
 mod install_program;
 mod install_service;
+mod join_with_token;
 mod keep_directory;
 mod kubeadm_files;
 mod kubeadm_init;
@@ -50,6 +51,7 @@ mod move_leader;
 mod place_certificates;
 mod prepare_data_dir;
 mod promote;
+mod publish_frontend;
 mod pull_image;
 mod put_files;
 mod record_removal;
@@ -152,6 +154,7 @@ pub use install_ca::{CaTarget, InstallCa};
 pub use install_files::{FileToInstall, InstallFiles};
 pub use install_program::InstallProgram;
 pub use install_service::{InstallService, PackageManager};
+pub use join_with_token::{JoinToken, JoinWithToken};
 pub use keep_directory::KeepDirectory;
 pub use kubeadm_files::{KUBEADM_LEAVES, KUBECONFIGS, needs_content};
 pub use kubeadm_init::{FirstMember, InitFiles, InitPart, KubeadmInit};
@@ -167,6 +170,7 @@ pub use move_leader::MoveLeader;
 pub use place_certificates::{PlaceCertificates, ReadyPair};
 pub use prepare_data_dir::PrepareDataDir;
 pub use promote::Promote;
+pub use publish_frontend::PublishFrontend;
 pub use pull_image::PullImage;
 pub use put_files::{FileToPut, PutFiles};
 pub use record_removal::RecordRemoval;
@@ -424,6 +428,10 @@ actions! {
     VerifyOneOwner(VerifyOneOwner),
     /// Runs `kubeadm join`, or some of its phases.
     KubeadmJoin(Box<KubeadmJoin>),
+    /// Joins a worker with the operator's token.
+    JoinWithToken(Box<JoinWithToken>),
+    /// Lists the masters in the ConfigMap cluster-info.
+    PublishFrontend(Box<PublishFrontend>),
     /// Waits until a master's scheduler or controller manager serves.
     WaitComponent(WaitComponent),
     ChangeComponent(Box<ChangeComponent>),

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::{
-    ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, ensure_ready_with_retries, list_nodes,
+    ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, config_map_entry,
+    ensure_ready_with_retries, list_nodes,
 };
 use etcdha_engine::{is_left_empty, load_credentials};
 use etcdha_host::files::{self, FileError};
@@ -28,7 +29,7 @@ use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
 use etcdha_steps::{
     ApiClient, ApplyAddon, BootstrapKubelet, KUBELET_CONF, KubeProxyEdit, KubeadmJoin,
-    SetConfigMapServer, SetDrained, SetServer,
+    PublishFrontend, SetConfigMapServer, SetDrained, SetServer,
 };
 use zeroize::Zeroizing;
 
@@ -50,14 +51,17 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
     let members = preflight::reachable(spec);
     let (source, api, access) = find_source(spec, &members, request.access.timeout).await?;
     let addons = config_map_path("kube-system", ApplyAddon::RECORD);
-    let (config, listed, (config_maps, kube_proxy), addons, has_tokens) = tokio::try_join!(
-        KubeadmConfigMap::read(&access),
-        list_nodes(&access),
-        config_maps(&access),
-        access.object(&addons),
-        BootstrapToken::any_exists(&access),
-    )
-    .map_err(|error| no_apiserver(&[error.to_string()]))?;
+    let [namespace, name, key] = PublishFrontend::LOCATION;
+    let (config, listed, (config_maps, kube_proxy), addons, has_tokens, published_frontend) =
+        tokio::try_join!(
+            KubeadmConfigMap::read(&access),
+            list_nodes(&access),
+            config_maps(&access),
+            access.object(&addons),
+            BootstrapToken::any_exists(&access),
+            config_map_entry(&access, namespace, name, key),
+        )
+        .map_err(|error| no_apiserver(&[error.to_string()]))?;
     let mut kubeadm = kubeadm(spec, &api, config.as_ref().map(KubeadmConfigMap::text))?;
     if let Some(live) = &kubeadm.endpoint
         && kubeadm.endpoint != shared_endpoint(spec)
@@ -93,6 +97,7 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
         etcd_hosts: etcd_hosts(spec, &members)?,
         other_nodes,
         has_tokens,
+        published_frontend,
         nodes,
     })
 }

@@ -20,6 +20,8 @@
 //! 9. kube-proxy is prepared, because in the mode `ipvs` it would delete the virtual service.
 //! 10. The front end is installed, because a node joins through it.
 //! 11. Kubeconfigs and ConfigMaps get the endpoint, after each node has reached the API by it.
+//!     Then `cluster-info` gets the masters, so that workers outside the file learn of the new ones
+//!     long before the old ones leave.
 //! 12. Hosts join as plain nodes, all in parallel, because a static pod needs a running kubelet.
 //! 13. The members of dead or reinstalled masters are removed, and then the new members are added.
 //! 14. kubeadm writes the control plane, whose apiserver needs the local member. Once all three
@@ -122,6 +124,7 @@ pub fn of_apply(
         Work::Nodes(Stage::KubeProxy),
         Work::Nodes(Stage::Frontend),
         Work::Nodes(Stage::Clients),
+        Work::Nodes(Stage::Publish),
         Work::Nodes(Stage::Join),
     ]);
     let (dead, healthy) = departures(spec, &facts.absent, view);

@@ -12,6 +12,7 @@ use super::{
     preparation, wipe,
 };
 use crate::Planning;
+use crate::commands::frontend::published;
 use crate::guards::known::require_nodes;
 use crate::request::NodesRequest;
 
@@ -28,6 +29,8 @@ pub enum Stage {
     KubeProxy,
     /// Points kubeconfigs and ConfigMaps at the endpoint.
     Clients,
+    /// Lists the masters in `cluster-info`, for workers that are not in the cluster file.
+    Publish,
     /// Joins hosts as nodes.
     Join,
     /// Starts the control plane on new masters.
@@ -86,6 +89,7 @@ impl Stage {
             | Self::DeleteNodes
             | Self::KubeProxy
             | Self::Clients
+            | Self::Publish
             | Self::Addons
             | Self::RestoreApiservers
             | Self::Drain(_) => &[],
@@ -106,6 +110,7 @@ impl Stage {
             Self::KubeProxy => "prepare kube-proxy",
             Self::Frontend => "install the front end",
             Self::Clients => "let clients use the endpoint",
+            Self::Publish => "publish the masters",
             Self::Join => "join the nodes",
             Self::ControlPlane => "start the new control planes",
             Self::OwnApiserver => "let new masters use their own apiservers",
@@ -146,6 +151,7 @@ impl Stage {
             Self::KubeProxy => kube_proxy::before_frontend(spec, nodes()?),
             Self::Frontend | Self::OwnApiserver => front_end::install(spec, nodes()?, setup)?,
             Self::Clients => clients::plan(spec, nodes()?),
+            Self::Publish => of_steps(Vec::from_iter(published::step(spec, nodes()?))),
             Self::Join => of_steps(join::nodes(request, nodes()?)),
             Self::ControlPlane => of_steps(join::control_planes(request, nodes()?)),
             Self::Proxy => front_end::start_proxies(spec, nodes()?, setup)?,

@@ -115,6 +115,7 @@ pub(crate) fn stock() -> ClusterNodes {
         etcd_hosts: Vec::new(),
         other_nodes: Vec::new(),
         has_tokens: false,
+        published_frontend: None,
         absent: Vec::new(),
         nodes,
     }
@@ -134,6 +135,7 @@ pub(crate) fn finished() -> ClusterNodes {
     }
     facts.newcomers = Newcomers::default();
     facts.kubeadm.endpoint = ENDPOINT.parse().ok();
+    facts.published_frontend = crate::commands::frontend::published::text(&spec());
     facts
 }
 

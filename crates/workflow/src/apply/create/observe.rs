@@ -152,6 +152,7 @@ pub(in crate::apply) fn expected_facts(
         addons: Value::Null,
         other_nodes: Vec::new(),
         has_tokens: false,
+        published_frontend: None,
         nodes,
         etcd_hosts: etcd_hosts(spec, &preflight::reachable(spec))?,
         absent: Vec::new(),
