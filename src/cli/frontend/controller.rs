@@ -11,7 +11,11 @@ use etcdha_balancer::controller::{
 };
 use etcdha_model::Frontend;
 use etcdha_model::request::FrontEndRequest;
-use etcdha_workflow::frontend::local::{declaration_hash, drains_file, load_drains, trust};
+use etcdha_planner::commands::frontend::files::config_path;
+use etcdha_planner::commands::frontend::published::copy_path;
+use etcdha_workflow::frontend::local::{
+    declaration_hash, drains_file, follow_masters, load_drains, trust,
+};
 use jiff::Timestamp;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -28,6 +32,9 @@ use crate::cli::session::Session;
 /// How often the files are polled for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often a worker that `node join` has set up asks for the masters.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Run the front end: check the apiservers and keep the kernel's table up to date
 ///
 /// Deletes an apiserver that does not answer, which resets its connections. Sends no new
@@ -35,6 +42,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Repairs changes made by others. Loads a changed file, replaced certificates and `frontend drain`
 /// without a restart, also on SIGHUP. On SIGTERM the rules stay in the kernel; `frontend remove`
 /// removes them. Serves a status page, /metrics, /status.json and /healthz on this host.
+///
+/// On a worker that `node join` has set up, it also follows the masters that `apply` publishes.
 ///
 /// Example:
 ///   $ etcdha frontend run --config /etc/etcdha/frontend/frontend.yaml
@@ -74,6 +83,7 @@ pub(super) fn run(args: &ControllerArgs, session: &Session, output: &Output) -> 
     runtime.block_on(async {
         let (send, changes) = change_channel();
         let drains_file = drains_file(&args.state.dir());
+        let may_follow = target.path == Some(config_path());
         // Stat the files before reading them, so that no change goes unnoticed.
         let mut watcher = Watcher {
             args,
@@ -114,9 +124,25 @@ pub(super) fn run(args: &ControllerArgs, session: &Session, output: &Output) -> 
         tokio::select! {
             done = controller => done.map_err(CliError::from)?,
             never = watcher.watch(send) => never?,
+            () = follow(output), if may_follow => {}
         }
         Ok(ExitCode::Done)
     })
+}
+
+/// Keeps the copy of the published masters up to date, which the [`Watcher`] then loads. Reports only
+/// the first of several failures in a row, and never returns.
+async fn follow(output: &Output) {
+    let mut has_failed = false;
+    loop {
+        tokio::time::sleep(FOLLOW_INTERVAL).await;
+        let error = Box::pin(follow_masters()).await.err();
+        let is_repeated = std::mem::replace(&mut has_failed, error.is_some());
+        if let Some(error) = error.filter(|_| !is_repeated) {
+            let why = CliError::from(error).one_line();
+            output.warn(format!("the servers stay as they are: {why}"));
+        }
+    }
 }
 
 /// Returns a future that completes on SIGTERM or SIGINT.
@@ -163,7 +189,8 @@ impl WatchedFiles {
         let trust = &frontend.probe.trust;
         let identity = trust.identity.iter().flat_map(|(cert, key)| [cert, key]);
         let ca = (!trust.insecure).then_some(&trust.ca);
-        let all = path.into_iter().map(Path::to_owned);
+        let copy = path.filter(|it| *it == config_path()).map(|_| copy_path());
+        let all = path.into_iter().map(Path::to_owned).chain(copy);
         Self::from(all.chain(ca.into_iter().chain(identity).cloned()))
     }
 

@@ -44,7 +44,15 @@ pub fn load(named: Option<&Path>) -> Result<Option<FrontendFile>, ClusterFileErr
     Ok(None)
 }
 
+/// On a worker that follows the published masters, those replace the servers of its file.
 fn read(path: &Path) -> Result<Option<FrontendFile>, ClusterFileError> {
+    Ok(read_as_written(path)?.map(|mut file| {
+        file.frontend = super::follow::followed(path, &file.frontend).unwrap_or(file.frontend);
+        file
+    }))
+}
+
+fn read_as_written(path: &Path) -> Result<Option<FrontendFile>, ClusterFileError> {
     let Some(bytes) = files::read_optional(path)? else {
         return Ok(None);
     };

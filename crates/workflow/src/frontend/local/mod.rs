@@ -6,6 +6,7 @@ mod certificates;
 mod check;
 mod drains;
 mod file;
+mod follow;
 mod from_kernel;
 mod health_request;
 mod installed;
@@ -21,6 +22,8 @@ pub use drains::{
 };
 pub use etcdha_host::http::keep_alive::TlsTrust;
 pub use file::{DEFAULT_PATHS, load};
+pub(crate) use follow::anonymous_access;
+pub use follow::{FollowError, follow_masters};
 pub use from_kernel::from_kernel;
 pub use health_request::get_status;
 pub use installed::controller_installed;
