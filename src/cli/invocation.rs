@@ -15,7 +15,7 @@ use super::snapshot::TypedMoment;
 
 /// Flags that set credentials or presentation, not what a command changes. Their variables are not
 /// recorded: a resumed command takes them from the environment of `resume`.
-const PER_INVOCATION: [&str; 17] = [
+const PER_INVOCATION: [&str; 18] = [
     "accept-new",
     "cacert",
     "cert",
@@ -30,6 +30,7 @@ const PER_INVOCATION: [&str; 17] = [
     "ssh-timeout",
     "state-dir",
     "timeout",
+    "token",
     "user",
     "verbose",
     "yes",
@@ -154,7 +155,7 @@ pub(super) fn arguments(request: &Request) -> Vec<String> {
 }
 
 fn is_secret(long: &str) -> bool {
-    matches!(long, "user" | "password")
+    matches!(long, "user" | "password" | "token")
 }
 
 /// Returns the arguments after the program name, without passwords and keys.
@@ -182,6 +183,15 @@ mod tests {
         let words = format!("etcdha {line}");
         let parsed = crate::cli::command::parse_recorded(words.split(' ').map(OsString::from));
         parsed.unwrap().into_request()
+    }
+
+    #[test]
+    fn a_bootstrap_token_is_not_recorded() {
+        for flag in ["--token s3cret", "--token=s3cret"] {
+            let line = format!("node join 10.0.0.11:6443 {flag} --discovery-token-ca-cert-hash H");
+            let typed = redacted(&Vec::from_iter(line.split(' ').map(OsString::from)));
+            assert!(!format!("{typed:?}{:?}", request(&line)).contains("s3cret"));
+        }
     }
 
     #[test]

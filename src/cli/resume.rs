@@ -52,6 +52,12 @@ pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outc
             .fix("run it again yourself: receipts leave out the query"));
     }
     if receipt.arguments.iter().any(|it| it.ends_with(REDACTED)) {
+        if receipt.arguments.iter().any(|it| it.starts_with("--token")) {
+            return Err(
+                unusable("the interrupted command had a token among its arguments")
+                    .fix("run it again yourself: receipts leave out the token"),
+            );
+        }
         return Err(
             unusable("the interrupted command had a password among its arguments")
                 .fix("run it again yourself, with the password in ETCDHA_USER"),

@@ -188,6 +188,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("node become-root", Local),
     ("node check", Refuses(&["node check", "node check m2"])),
     ("node clean", Local),
+    ("node join", Local),
     ("node prepare", Refuses(&["node prepare --yes"])),
     ("node repair", Refuses(&["node repair m2 --yes"])),
     ("node serve", Local),

@@ -200,6 +200,7 @@ refusal_ids! {
     SwapPolicyUnknown "swap-policy-unknown",
     TemplateUnusable "template-unusable",
     TlsFileUnsupported "tls-file-unsupported",
+    TokenRejected "token-rejected",
     TooFewHosts "too-few-hosts",
     TooManyProxyNodes "too-many-proxy-nodes",
     TopologyDiffers "topology-differs",

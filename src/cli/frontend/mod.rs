@@ -73,7 +73,7 @@ pub(super) fn run(args: &FrontendArgs, session: &Session, output: &Output) -> Ou
 }
 
 /// A refusal keeps its id; everything else is a failure with its causes.
-fn frontend_error(error: FrontendError) -> CliError {
+pub(super) fn frontend_error(error: FrontendError) -> CliError {
     match error {
         FrontendError::Refused(refusal) => CliError::refusal(refusal),
         error => CliError::from(error),

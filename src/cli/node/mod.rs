@@ -2,6 +2,7 @@
 
 mod check;
 mod clean;
+mod join;
 pub(super) mod packages;
 mod prepare;
 mod repair;
@@ -27,6 +28,7 @@ pub(super) struct NodeArgs {
 enum NodeCommand {
     Check(check::CheckArgs),
     Prepare(prepare::PrepareArgs),
+    Join(Box<join::JoinArgs>),
     Repair(Box<repair::RepairArgs>),
     Clean(Box<clean::CleanArgs>),
     Packages(packages::PackagesArgs),
@@ -54,6 +56,7 @@ pub(super) fn run(args: &NodeArgs, session: &Session, output: &Output) -> Outcom
     match &args.command {
         NodeCommand::Check(args) => return check::run(args, session, output),
         NodeCommand::Prepare(args) => return prepare::run(args, session, output),
+        NodeCommand::Join(args) => return join::run(args, session, output),
         NodeCommand::Repair(args) => return repair::run(args, session, output),
         NodeCommand::Clean(args) => return clean::run(args, session, output),
         NodeCommand::Packages(args) => return packages::run(args, session, output),

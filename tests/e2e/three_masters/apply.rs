@@ -13,7 +13,7 @@ use super::NAMES;
 use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::member_add::run::StepEvent;
-use crate::support::{PROGRAM, json};
+use crate::support::{PROGRAM, binary, json};
 
 pub(super) const ENCRYPTION: &str = "/etc/kubernetes/encryption/config.yaml";
 const SETTINGS: &str = "apiServer:
@@ -90,7 +90,7 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
 
 #[test]
 fn absent_nodes_leave_whether_they_run_or_are_gone() {
-    let masters = &Masters::initialized(&["m1", "m2", "m3", "m4", "w1"]);
+    let masters = &Masters::initialized(&["m1", "m2", "m3", "m4", "w1", "w2"]);
     masters.join().worker(masters.host("w1")).unwrap();
     let apply = |code, entries: &[(&str, &str)]| {
         let before = fs::read_to_string(masters.file("etcdha.yaml")).unwrap_or_default();
@@ -107,6 +107,7 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     assert!(output.contains("--no-restart postpones"), "{output}");
     assert!(!output.contains("Nothing to do"), "{output}");
     assert!(output.contains("left alone: w1"), "{output}");
+    joins_by_itself(masters, "w2");
     let install =
         "snapshot schedule install --as systemd /var/backups/etcd --every 6h --node m1 --yes";
     masters.run_expecting(0, &Vec::from_iter(install.split(' ')));
@@ -117,6 +118,7 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     let w1 = ("w1", &*format!("{worker}\n  {absent}"));
     let output = apply(0, &[("m1", absent), ("m2", ""), ("m3", ""), ("m4", ""), w1]);
     assert!(output.contains("Only m1 saves scheduled"), "{output}");
+    follows_and_leaves(masters, "w2", &["m2", "m3", "m4"]);
     has_only(masters, &["m2", "m3", "m4"]);
     for host in [masters.host("m1"), masters.host("w1")] {
         assert!(!host.path("/etc/kubernetes/kubelet.conf").exists());
@@ -153,6 +155,64 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     has_only(masters, &["m1", "m2", "m4"]);
     assert!(apply(0, &last).contains("Nothing to do"));
     masters.wait_healthy();
+}
+
+/// Joins a bare worker that is in no cluster file.
+fn joins_by_itself(masters: &Masters, name: &str) {
+    let (m1, worker) = (masters.host("m1"), masters.host(name));
+    let printed = m1.check(&["kubeadm", "token", "create", "--print-join-command"]);
+    let printed = printed.unwrap().stdout;
+    let printed = Vec::from_iter(printed.split_whitespace());
+    let after = |flag| printed[printed.iter().position(|it| *it == flag).unwrap() + 1];
+    let (token, hash) = (after("--token"), after("--discovery-token-ca-cert-hash"));
+    let master = format!("{}:6443", m1.address());
+    let join = |token: &str, hash: &str| {
+        let script = format!(
+            "{} node join {master} --token {token} --discovery-token-ca-cert-hash {hash} --yes 2>&1; \
+             echo exit $?",
+            binary()
+        );
+        worker.check(&["sh", "-c", &script]).unwrap().stdout
+    };
+    let output = join(token, &format!("sha256:{}", "0".repeat(64)));
+    assert!(output.contains("[apiserver-ca-differs]"), "{output}");
+    let output = join("abcdef.0123456789abcdef", hash);
+    assert!(output.contains("[token-rejected]"), "{output}");
+    assert!(!worker.path("/etc/etcdha/frontend").exists());
+    let output = join(token, hash);
+    assert!(
+        output.ends_with("exit 0\n") && !output.contains(token),
+        "{output}"
+    );
+    let search = format!("! grep -rF {token} /var/lib/etcdha /etc/etcdha");
+    worker.check(&["sh", "-c", &search]).unwrap();
+    let output = join(token, hash);
+    assert!(output.contains("Nothing to do"), "{output}");
+    let is_registered = || masters.kubectl("m2").run(&["get", "node", name]);
+    wait::until("the worker's Node", READY, is_registered).unwrap();
+}
+
+/// Checks that the front end of that worker has these masters, also after a restart, and removes it.
+fn follows_and_leaves(masters: &Masters, name: &str, expected: &[&str]) {
+    let worker = masters.host(name);
+    let follows = || {
+        let status = worker.check(&[binary(), "frontend", "status"])?.stdout;
+        for master in ["m1", "m2", "m3", "m4"] {
+            let is_listed = status.contains(&format!("{}:6443", masters.host(master).address()));
+            anyhow::ensure!(is_listed == expected.contains(&master), "{status}");
+        }
+        Ok(())
+    };
+    wait::until("the worker to follow", READY, follows).unwrap();
+    worker
+        .check(&["systemctl", "restart", "etcdha-frontend"])
+        .unwrap();
+    wait::until("the worker to remember", READY, follows).unwrap();
+    worker.power_off().unwrap();
+    masters
+        .kubectl("m2")
+        .run(&["delete", "node", name])
+        .unwrap();
 }
 
 /// Old kubeconfigs and the Service `kubernetes` lead to that master whatever the front ends do.

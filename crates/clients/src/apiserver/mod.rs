@@ -2,9 +2,11 @@
 //! running command line, and decoding what they store in etcd.
 //!
 //! Invariant: an apiserver's response counts only if it came over TLS verified against the cluster's CA.
+//! The exception is `cluster_info.rs`, with which a joining host finds that CA.
 
 mod access;
 mod bootstrap_token;
+mod cluster_info;
 mod component;
 mod config_map;
 mod dns;
@@ -27,6 +29,7 @@ mod scheduling;
 
 pub use access::{ApiAccess, Credentials};
 pub use bootstrap_token::BootstrapToken;
+pub use cluster_info::unverified_cluster_info;
 pub use component::component_health;
 pub use config_map::config_map_entry;
 pub use dns::cluster_dns;

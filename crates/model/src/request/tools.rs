@@ -154,6 +154,7 @@ pub enum SetupRequest {
     CleanHosts,
     MakePackages,
     MakePackagesWithImage,
+    JoinWorker,
     CreateBundle(Option<NodeName>),
     ApplyBundle,
     /// Issues certificates in the place that the command chooses by itself.
@@ -196,6 +197,9 @@ impl SetupRequest {
             Self::PrepareNodes { names, packages } => line("node prepare")
                 .values(names)
                 .option("--packages", packages.iter().map(|file| file.display())),
+            Self::JoinWorker => {
+                line("node join MASTER:6443 --token TOKEN --discovery-token-ca-cert-hash HASH")
+            }
             Self::CleanHosts => line("node clean"),
             Self::MakePackages => line("node packages"),
             Self::MakePackagesWithImage => line("node packages --image NAME"),

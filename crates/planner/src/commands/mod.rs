@@ -11,6 +11,7 @@ mod defrag;
 pub mod enable_tls;
 pub mod frontend;
 pub mod issue;
+pub mod node_join;
 pub mod node_prepare;
 pub mod recover;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 pub(crate) mod cgroups;
 pub mod check;
 pub mod clean;
+pub mod join;
 pub mod prepare;
 pub mod serve;
 pub mod sudo;

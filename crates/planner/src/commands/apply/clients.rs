@@ -3,6 +3,7 @@
 use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_inventory::matching::endpoint_owner;
 use etcdha_inventory::nodes::{ClusterNodes, ConfigMapFacts, NODE_CA, NodeFacts};
+use etcdha_model::request::SetupRequest;
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_steps::{
     Action, ApiClient, BootstrapKubelet, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer,
@@ -12,7 +13,7 @@ use etcdha_steps::{
 use super::endpoint::shared_endpoint;
 use super::kube_proxy;
 use crate::credentials::admin_conf;
-use crate::request::{FrontEndRequest, KubeletRedirect};
+use crate::request::KubeletRedirect;
 
 /// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
 /// certificate looks again every minute.
@@ -23,9 +24,9 @@ const OUTSIDE_NOTE: &str = "etcdha does not change kubeconfigs on other machines
 
 fn join_note() -> String {
     format!(
-        "From now on a plain kubeadm join needs the front end on that host. Add nodes with \
-         apply, or run {} for them first.",
-        FrontEndRequest::INSTALL
+        "From now on a plain kubeadm join does not work, because a new host lacks the front end. \
+         Add nodes with apply, or run this on a new worker: {}",
+        SetupRequest::JoinWorker
     )
 }
 
