@@ -63,6 +63,23 @@ impl ClusterConfiguration {
         endpoint.filter(|text| !text.is_empty())
     }
 
+    /// Returns the text at a JSON pointer, unless it is empty.
+    pub fn text_at(&self, pointer: &str) -> Option<&str> {
+        let text = self.document.pointer(pointer)?.as_str();
+        text.filter(|text| !text.is_empty())
+    }
+
+    /// Adds names for the apiservers' certificates.
+    ///
+    /// # Errors
+    /// The list has an unexpected type.
+    pub fn add_apiserver_names(&mut self, names: &[String]) -> Result<(), String> {
+        self.add_names(
+            "/apiServer/certSANs",
+            &json!({"apiServer": {"certSANs": names}}),
+        )
+    }
+
     /// Merges a configuration of the same version, and returns the text.
     ///
     /// # Errors

@@ -22,11 +22,6 @@ pub struct Observed {
 /// A [`Refusal`]: `kubeadm-config-unread`, `kubeadm-config-by-hand`, `topology-differs`.
 pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
     let config = observed.config.as_ref().map_err(|why| unread(why))?;
-    let by_hand = |why: String| {
-        let what = format!("the ClusterConfiguration can't be edited: {why}");
-        let fix = "edit it yourself: kubectl -n kube-system edit configmap kubeadm-config";
-        Refusal::new(RefusalId::KubeadmConfigByHand, what, fix)
-    };
     let (mut live, api) = ClusterConfiguration::parse(&config.before).map_err(by_hand)?;
     if live.is_external() != (spec.topology == Topology::External) {
         ensure_moved(spec, observed)?;
@@ -46,6 +41,35 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
     let first = rendered.text.split("\n---\n").next().unwrap_or_default();
     let (desired, _) = ClusterConfiguration::parse(first).map_err(by_hand)?;
     let after = live.merge(&desired).map_err(by_hand)?;
+    Ok(plan_of(&spec, config, &live, after))
+}
+
+/// Plans only the addition of `apiserver.certSANs`. Without it, kubeadm would leave these names out
+/// of the next certificate that it makes.
+pub(crate) fn plan_names(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
+    let config = observed.config.as_ref().map_err(|why| unread(why))?;
+    let (mut live, _) = ClusterConfiguration::parse(&config.before).map_err(by_hand)?;
+    live.add_apiserver_names(&spec.apiserver.cert_sans)
+        .map_err(by_hand)?;
+    if live.changes.is_empty() {
+        return Ok(Plan::default());
+    }
+    let after = live.text().map_err(by_hand)?;
+    Ok(plan_of(spec, config, &live, after))
+}
+
+fn by_hand(mut why: String) -> Refusal {
+    why.insert_str(0, "the ClusterConfiguration can't be edited: ");
+    let fix = "edit it yourself: kubectl -n kube-system edit configmap kubeadm-config";
+    Refusal::new(RefusalId::KubeadmConfigByHand, why, fix)
+}
+
+fn plan_of(
+    spec: &ClusterSpec,
+    config: &UpdateKubeadmConfig,
+    live: &ClusterConfiguration,
+    after: String,
+) -> Plan {
     let step = Step::new(
         Target::Cluster,
         Action::UpdateKubeadmConfig(UpdateKubeadmConfig {
@@ -55,7 +79,7 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
         }),
     );
     let notes = live.changes.iter().chain(&live.skipped);
-    Ok(Plan {
+    Plan {
         command: "kubeadm update".into(),
         headline: format!("update kubeadm's configuration of cluster {}", spec.name),
         steps: Vec::from_iter((!live.changes.is_empty()).then_some(step)),
@@ -63,7 +87,7 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
         notes: notes.map(|note| without_secret(note)).collect(),
         details: Vec::from_iter(live.changes.iter().map(|change| without_secret(change))),
         ..Plan::default()
-    })
+    }
 }
 
 /// Ensures that the hosts have the declared topology. With an outdated cluster file, the next

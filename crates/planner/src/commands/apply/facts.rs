@@ -8,7 +8,7 @@ use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_model::{
     ClusterSpec, ComponentSpec, Endpoint, NodeName, Refusal, RefusalId, Topology, advice,
 };
-use etcdha_steps::{Action, ApiClient, Plan, UpdateKubeadmConfig};
+use etcdha_steps::{Action, ApiClient, UpdateKubeadmConfig};
 
 use super::preflight::topology_differs;
 use crate::commands::apply::endpoint::shared_endpoint;
@@ -40,7 +40,8 @@ pub fn no_apiserver(reasons: &[String]) -> Refusal {
     )
 }
 
-/// Parses kubeadm's configuration, and merges the cluster file into it if that has an endpoint.
+/// Parses kubeadm's configuration, and merges the cluster file into it. Of a file without an endpoint,
+/// only `apiserver.certSANs` is merged.
 pub fn kubeadm(
     spec: &ClusterSpec,
     client: &ApiClient,
@@ -70,7 +71,7 @@ pub fn kubeadm(
     let update = match shared_endpoint(spec) {
         // `components.rs` records those settings, once the masters have served with them.
         Some(_) => update::plan(&without_component_settings(spec), &observed)?,
-        None => Plan::default(),
+        None => update::plan_names(spec, &observed)?,
     };
     let config = match update.steps.first().map(|step| &step.action) {
         Some(Action::UpdateKubeadmConfig(step)) => {
