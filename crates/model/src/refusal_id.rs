@@ -82,6 +82,7 @@ refusal_ids! {
     EtcdTooNew "etcd-too-new",
     EtcdUnknown "etcd-unknown",
     FactUnknown "fact-unknown",
+    FieldDiffers "field-differs",
     FileExists "file-exists",
     FileMasked "file-masked",
     FileNotInPod "file-not-in-pod",

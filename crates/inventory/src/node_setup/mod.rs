@@ -3,6 +3,7 @@
 
 mod components;
 mod front_end;
+mod master_settings;
 mod packages;
 mod preparation;
 mod program;
@@ -21,6 +22,7 @@ use etcdha_steps::FileExpectation;
 
 pub use components::{ComponentFacts, ComponentSettings, ConfiguredComponent};
 pub use front_end::{FrontEndHost, FrontEnds, KernelFacts, UnitFacts};
+pub use master_settings::MasterSettings;
 pub use packages::{KUBELET_UNIT, PACKAGE_PLACES, PackageHost, RUNTIME_UNIT, Runtime};
 pub use preparation::{HostToPrepare, KernelState, ResolvedName};
 pub use program::{BINARY_ON_HOST, HostProgram, OUTSIDE_USR, PACKAGED};
@@ -50,6 +52,8 @@ pub enum SetupPart {
 
 #[derive(Clone, Debug, Default)]
 pub struct NodeSetup {
+    /// What the manifests of the masters that can be reached say.
+    pub master_settings: Fact<Vec<MasterSettings>>,
     /// It is absent if the operator has brought no packages.
     pub packages: Fact<Vec<PackageHost>>,
     /// The hosts that have not joined.

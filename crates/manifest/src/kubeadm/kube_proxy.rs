@@ -20,6 +20,13 @@ pub const CONFIG_KEY: &str = "config.conf";
 /// The annotation that keeps the DaemonSet's update strategy while its rollout is paused.
 const SAVED_STRATEGY: &str = "etcdha.dev/update-strategy";
 
+/// Returns the mode that a KubeProxyConfiguration selects, if it can be parsed.
+pub fn mode_of(config: &str) -> Option<String> {
+    let document = parse_value(config).ok()?;
+    let mode = document["mode"].as_str().filter(|mode| !mode.is_empty());
+    Some(mode.unwrap_or("iptables").to_owned())
+}
+
 /// Returns true if a KubeProxyConfiguration selects the mode `ipvs`.
 pub fn uses_ipvs(config: &str) -> bool {
     parse_value(config).is_ok_and(|document| document["mode"] == "ipvs")

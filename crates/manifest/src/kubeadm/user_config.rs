@@ -4,7 +4,7 @@ use etcdha_model::{KubernetesVersion, decode_text, yaml};
 use serde_json::{Value, json};
 
 use super::KubeadmApi;
-use super::merge::api_of;
+use super::merge::{ClusterConfiguration, api_of, flags};
 
 pub(super) const INIT: &str = "InitConfiguration";
 pub(super) const CLUSTER: &str = "ClusterConfiguration";
@@ -159,6 +159,32 @@ impl UserConfig {
     /// The taints that it gives joining nodes, if it names any.
     pub fn join_taints(&self) -> Option<&Vec<Value>> {
         self.document(JOIN)?["nodeRegistration"]["taints"].as_array()
+    }
+
+    /// Names its networks and its flags of the control plane that a cluster's configuration lacks or
+    /// has with other values. Other fields are not compared, because kubeadm rewrites them.
+    pub fn settings_missing_in(&self, live: &ClusterConfiguration) -> Vec<String> {
+        let Some(own) = self.document(CLUSTER) else {
+            return Vec::new();
+        };
+        let mut missing = Vec::new();
+        for name in ["serviceSubnet", "podSubnet", "dnsDomain"] {
+            let declared = own["networking"][name].as_str().filter(|it| !it.is_empty());
+            if declared.is_some() && declared != live.text_at(&format!("/networking/{name}")) {
+                missing.push(format!("networking.{name}"));
+            }
+        }
+        for component in ["apiServer", "controllerManager", "scheduler"] {
+            let [declared, stored] = [own, &live.document]
+                .map(|it| flags(it[component].get("extraArgs")).unwrap_or_default());
+            // `apply` takes a master's own address out when the cluster grows.
+            let is_missing = |flag: &&(String, String)| {
+                !stored.contains(flag) && flag.1.parse::<std::net::IpAddr>().is_err()
+            };
+            let names = declared.iter().filter(is_missing);
+            missing.extend(names.map(|(name, _)| format!("--{name} of {component}")));
+        }
+        missing
     }
 
     pub(super) fn document(&self, kind: &str) -> Option<&Value> {

@@ -12,6 +12,7 @@ use super::etcd::EtcdSpec;
 use super::frontend::FrontendSpec;
 use super::kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec};
 use super::pki::{PkiFiles, PkiSpec};
+use super::written::WrittenKeys;
 use super::{API_VERSION, KIND};
 use crate::{ClientUrl, Endpoint, Host, NodeName, PeerUrl};
 
@@ -66,6 +67,9 @@ pub struct ClusterSpec {
     /// How to reach the hosts.
     #[schemars(default)]
     pub ssh: SshSpec,
+    /// The keys that its file has.
+    #[serde(skip)]
+    pub written: WrittenKeys,
 }
 
 /// A cluster spec with the `apiVersion` and `kind` of a cluster file.
@@ -265,6 +269,7 @@ impl ClusterSpec {
             frontend: FrontendSpec::default(),
             backup: None,
             ssh: SshSpec::default(),
+            written: WrittenKeys::default(),
         }
     }
 

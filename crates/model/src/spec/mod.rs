@@ -37,6 +37,7 @@ mod schema;
 mod schema_frontend;
 #[cfg(test)]
 mod tests;
+mod written;
 mod yaml;
 
 pub use backup::{AddressingStyle, BackupSpec, Interval, KeepSpec, StoreSpec, TimeOfDay};

@@ -14,6 +14,7 @@ use super::parse_kubernetes::{self, APISERVER, KUBEADM, KUBERNETES, NETWORKING};
 use super::pki::{CaFiles, PairFiles, PkiFiles, PkiLayout, PkiSpec};
 use super::proxy::PROXY;
 use super::reader::{self, Reader, Section};
+use super::written::WrittenKeys;
 use super::yaml::{self, Item};
 use super::{API_VERSION, KIND, check, quantity};
 use crate::Severity;
@@ -134,7 +135,9 @@ impl ClusterSpec {
             }
         }
         let diagnostics = reader.finish();
-        into_result(spec, diagnostics)
+        let mut checked = into_result(spec, diagnostics)?;
+        checked.spec.written = WrittenKeys::of(Item::root(&tree));
+        Ok(checked)
     }
 
     /// Validates a spec that was built from flags.

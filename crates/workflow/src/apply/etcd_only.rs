@@ -14,7 +14,7 @@ use etcdha_planner::commands::apply::etcd_changes::postponed;
 use etcdha_planner::commands::apply::{create, etcd_only, order};
 
 use super::create::{Creation, etcd};
-use super::{ApplyRequest, Course, Planned, absent, declare, observe, phase, preflight};
+use super::{ApplyRequest, Course, Planned, absent, declare, fields, observe, phase, preflight};
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::member::phases::MemberChange;
 use crate::node::check::{SlowProbes, observe_hosts};
@@ -84,7 +84,8 @@ pub(super) async fn plan_change(
     }
     let hosts = observe::etcd_hosts(spec, &preflight::reachable(spec))?;
     let absent = absent::without_kubernetes(&request)?;
-    let inventory = request.with_members(request.empty_inventory(), &order::NEEDS, &access)?;
+    let mut inventory = request.with_members(request.empty_inventory(), &order::NEEDS, &access)?;
+    let differing_fields = fields::check(&request, &mut inventory, is_new)?;
     let ordering = request.ordering(is_new);
     let options = request.rolling().options();
     let phases = order::of_etcd_only(&ordering, &options, &inventory, &hosts, &absent)?;
@@ -93,7 +94,7 @@ pub(super) async fn plan_change(
         later = postponed(&ordering, &options, &inventory, false)?;
     }
     let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), inventory, &access).await?;
-    change.plan.postponed = later;
+    change.plan.postponed = [later, differing_fields].concat();
     Ok(change)
 }
 

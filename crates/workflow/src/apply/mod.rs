@@ -16,6 +16,7 @@ mod declare;
 mod endpoint;
 mod etcd_changes;
 mod etcd_only;
+mod fields;
 mod first_request;
 pub mod named_files;
 mod newcomers;
@@ -215,7 +216,13 @@ enum Course {
 ///
 /// # Errors
 /// Facts can't be collected, or any phase is refused.
-pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
+pub async fn plan(request: ApplyRequest) -> Result<Planned, ObserveError> {
+    let spec = request.spec.clone();
+    let planned = Box::pin(plan_course(request)).await;
+    planned.map_err(|error| fields::explain(&spec, error))
+}
+
+async fn plan_course(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     let skipped = preflight::check_access(&request.spec)?;
     if request.is_etcd_only() {
         return Box::pin(etcd_only::plan(request, &skipped)).await;
@@ -276,7 +283,8 @@ async fn plan_change(
     let differences = facts.newcomers.differences.clone();
     inventory.nodes = Fact::Known(facts);
     let access = request.etcd()?;
-    let inventory = request.with_members(inventory, &order::NEEDS, &access)?;
+    let mut inventory = request.with_members(inventory, &order::NEEDS, &access)?;
+    let differing_fields = fields::check(&request, &mut inventory, is_new)?;
     let ordering = request.ordering(is_new);
     let options = request.rolling().options();
     let phases = order::of_apply(&ordering, &options, &inventory)?;
@@ -288,7 +296,7 @@ async fn plan_change(
     }
     let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), inventory, &access).await?;
     change.plan.notes.splice(0..0, notes);
-    change.plan.postponed.extend(postponed);
+    change.plan.postponed.extend([postponed, differing_fields].concat());
     change.plan.differences.extend(differences);
     Ok(change)
 }

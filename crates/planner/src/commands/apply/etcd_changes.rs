@@ -31,7 +31,7 @@ pub enum EtcdChange {
 }
 
 /// Returns the phases that are due. A file with an older release is usually one from before `kubeadm
-/// upgrade`, so `apply` never downgrades.
+/// upgrade`, so `apply` never downgrades, and `fields/` refuses it.
 pub(super) fn due(inventory: &Inventory, options: &Options) -> Result<Vec<EtcdChange>, Refusal> {
     let (spec, view) = require_cluster(inventory)?;
     let running = releases(view);

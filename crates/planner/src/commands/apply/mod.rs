@@ -19,6 +19,7 @@ pub mod etcd_changes;
 pub mod etcd_only;
 pub mod external_etcd;
 pub mod facts;
+pub mod fields;
 pub mod first_master;
 pub mod front_end;
 #[cfg(test)]

@@ -200,8 +200,12 @@ fn check_virtual_addresses(spec: &ClusterSpec, facts: &ClusterNodes) -> Result<(
             let name = &node.member.name;
             let what =
                 format!("{name} has a front end at {vip}, and the cluster file does not say so");
+            let is_second = spec.frontend.vip.is_some_and(|first| {
+                first.is_ipv4() != vip.is_ipv4() && node.frontend.iter().any(|it| it.ip() == first)
+            });
+            let field = if is_second { "secondVip" } else { "vip" };
             let fix = advice!(
-                "set frontend.vip: {vip}; to change or drop it, run {} or {} first",
+                "set frontend.{field}: {vip}; to change or drop it, run {} or {} first",
                 FrontEndRequest::INSTALL,
                 FrontEndRequest::Remove
             );

@@ -1,0 +1,72 @@
+//! Collects the facts with which the planner compares the fields that `apply` can't change.
+
+use std::path::Path;
+
+use etcdha_host::parallel_map;
+use etcdha_inventory::node_setup::MasterSettings;
+use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::{MemberSpec, Role};
+use etcdha_planner::commands::apply::fields;
+use etcdha_steps::KubeadmJoin;
+use jiff::Timestamp;
+
+use super::{ApplyRequest, preflight};
+use crate::hosts::etcd_setup::read_setup;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// Refuses the fields that differ, or returns them as postponed. A cluster that has just been made
+/// or restored, and a run that is being finished, are not held up.
+pub(super) fn check(
+    request: &ApplyRequest,
+    inventory: &mut Inventory,
+    is_new: bool,
+) -> Result<Vec<String>, Refusal> {
+    if is_new || request.is_restoring || request.is_continued {
+        return Ok(Vec::new());
+    }
+    add_masters(&request.spec, inventory);
+    let no_restart = request.add.request.existing.no_restart;
+    fields::check(inventory, &request.inputs.kubeadm, no_restart)
+}
+
+/// With a wrong port or directory in the file, the cluster is not found at all. This returns the
+/// refusal that names such a field, or else the error as it is.
+pub(super) fn explain(spec: &Cluster, error: ObserveError) -> ObserveError {
+    if matches!(&error, ObserveError::Refused(refusal) if !fields::may_hide_a_field(refusal)) {
+        return error;
+    }
+    let mut inventory = Inventory::new(Some(spec.spec.clone()), Timestamp::now());
+    let setups = parallel_map(reachable_with(spec, Role::Etcd), |member| {
+        let setup = read_setup(spec, member, &spec.node(member)).ok()??;
+        Some((&member.name, setup))
+    });
+    for (name, setup) in setups.into_iter().flatten() {
+        if let Some(host) = inventory.host_mut(name) {
+            host.setup = Fact::Known(setup);
+        }
+    }
+    add_masters(spec, &mut inventory);
+    fields::why_not_found(&inventory).map_or(error, ObserveError::from)
+}
+
+fn reachable_with(spec: &Cluster, role: Role) -> Vec<&MemberSpec> {
+    let mut members = preflight::reachable(spec);
+    members.retain(|member| member.roles.contains(&role));
+    members
+}
+
+/// A manifest that can't be read says nothing.
+fn add_masters(spec: &Cluster, inventory: &mut Inventory) {
+    let settings = parallel_map(reachable_with(spec, Role::ControlPlane), |member| {
+        let node = spec.node(member);
+        let read = |path| {
+            node.read(Path::new(path))
+                .ok()
+                .flatten()
+                .unwrap_or_default()
+        };
+        let [apiserver, manager, _] = KubeadmJoin::MANIFESTS;
+        MasterSettings::of(member.name.clone(), &read(apiserver), &read(manager))
+    });
+    inventory.node_setup.master_settings = Fact::Known(settings);
+}
