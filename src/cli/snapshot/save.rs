@@ -35,12 +35,11 @@ use crate::cli::session::Session;
 
 /// Save a snapshot of the cluster and verify it against the members
 ///
-/// Asks a healthy member that is not the leader first, then the others.
-/// Compares the digest of the snapshot with
-/// the server's, reads it back, and compares its HashKV with that of every member. Only then does
-/// the file get its name, mode 0600, because it contains every Secret of the cluster. The record
-/// beside it (FILE.json) describes it. With compression or encryption, the plain data never has a
-/// file name on disk. In an S3 store, the object appears when it is complete and checked.
+/// Asks a healthy member that is not the leader first, then the others. Compares the digest of the
+/// snapshot with the server's, reads it back, and compares its HashKV with that of every member.
+/// Only then does the file get its name, mode 0600, because it contains every Secret of the cluster.
+/// The record beside it (FILE.json) describes it. With compression or encryption, the plain data
+/// never has a file name on disk. In an S3 store, the object appears when it is complete and checked.
 ///
 /// With a recipient, the CAs, keys and manifests are saved too, encrypted on their hosts, so that
 /// `etcdha restore` can rebuild a cluster that has lost all masters. See docs/guides/backups.md.

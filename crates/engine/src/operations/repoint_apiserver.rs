@@ -64,11 +64,18 @@ async fn restore_manifest(
 
 #[cfg(test)]
 mod tests {
+    use etcdha_host::files;
+    use std::path::Path;
+
+    use etcdha_host::node::{Node, backup_name};
     use etcdha_manifest::another_attempt;
     use etcdha_model::kubernetes::ProcessIdentity;
-    use etcdha_steps::{ApiserverTarget, CredentialFiles, EtcdUse};
+    use etcdha_steps::{
+        ApiserverTarget, CredentialFiles, EtcdUse, FileExpectation, WriteFile, sha256,
+    };
 
     use super::*;
+    use crate::operations::backup;
 
     fn step(old: &str, new: &str) -> Repoint {
         Repoint {

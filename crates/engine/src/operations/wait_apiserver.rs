@@ -65,7 +65,7 @@ impl Wait<'_> {
     ) -> Result<Outcome, StepError> {
         let node = context.node(self.target.name.as_str())?;
         let access = apiserver_access(
-            &self.target,
+            self.target,
             &context.hosts,
             &context.nodes,
             context.request_timeout(REQUEST_TIMEOUT),

@@ -428,7 +428,8 @@ fn edits_that_would_change_more_are_refused() {
 fn allowance(edit: &Edit) -> (usize, usize) {
     match edit {
         Edit::SetImage { .. } | Edit::SetFlag { .. } => (1, 1),
-        Edit::AddFlag { .. } => (1, 2),
+        Edit::AddFlag { .. } | Edit::RepeatFlag { .. } => (1, 2),
+        Edit::RemoveMount { .. } => (9, 0),
         Edit::RemoveFlag { .. } => (3, 2),
         Edit::SetAnnotation { .. } => (1, 2),
         Edit::AddMount { .. } => (2, 9),
@@ -447,7 +448,7 @@ fn any_edit(container: &'static str) -> impl Strategy<Value = Edit> {
         Just("initial-cluster-state"),
     ];
     let value = prop_oneof!["[a-z0-9:/.,=\\[\\]-]{0,20}", any::<String>()];
-    (name, value, 0..6_usize).prop_map(move |(name, value, pick)| match pick {
+    (name, value, 0..8_usize).prop_map(move |(name, value, pick)| match pick {
         0 => set(container, name, &value),
         1 => add(container, name, &value, Some("data-dir")),
         2 => remove(container, name),
@@ -455,6 +456,15 @@ fn any_edit(container: &'static str) -> impl Strategy<Value = Edit> {
         4 => Edit::SetImage {
             container: container.to_owned(),
             image: value,
+        },
+        5 => Edit::RepeatFlag {
+            container: container.to_owned(),
+            name: name.to_owned(),
+            value,
+        },
+        6 => Edit::RemoveMount {
+            container: container.to_owned(),
+            mount_path: "/var/lib/etcd".to_owned(),
         },
         _ => mount(container, "/srv/pki"),
     })

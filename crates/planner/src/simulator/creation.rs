@@ -20,10 +20,10 @@ pub(super) fn apply(inventory: &mut Inventory, on: &NodeName, action: &Action) {
             .retain(|preparation| preparation != action);
         match action {
             Action::WriteFile(file) if file.path == service.unit => {
-                host.unit = Some(file.contents.clone().into_bytes())
+                host.unit = Some(file.contents.clone().into_bytes());
             }
             Action::WriteFile(file) if file.path == service.environment_file => {
-                host.environment = Some(file.contents.clone().into_bytes())
+                host.environment = Some(file.contents.clone().into_bytes());
             }
             Action::SetService(set) if set.runs && host.environment.is_some() => {
                 host.has_data = true;

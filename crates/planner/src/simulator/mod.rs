@@ -167,7 +167,7 @@ impl Simulator {
                 self.set_drained(on, drain);
             }
             Action::UpdateKubeadmConfig(update) => {
-                kubernetes::update_kubeadm_config(inventory, update)
+                kubernetes::update_kubeadm_config(inventory, update);
             }
             Action::EditKubeProxy(edit) => kubernetes::edit_kube_proxy(inventory, &edit.edit),
             Action::ApplyAddon(addon) => kubernetes::apply_addon(inventory, addon),

@@ -24,7 +24,7 @@ pub(super) fn apply(setup: &mut NodeSetup, on: &NodeName, action: &Action) {
             (Action::WriteFile(file), Some(host)) => write(host, file),
             (Action::ChangeKernel(change), Some(host)) => change_kernel(host, &change.now),
             (Action::KubeadmJoin(join), _) if join.part == JoinPart::Node => {
-                hosts.retain(|host| host.name != *on)
+                hosts.retain(|host| host.name != *on);
             }
             _ => {}
         }

@@ -9,7 +9,7 @@ use etcdha_inventory::node_setup::{
 };
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{Frontend, NodeName};
-use etcdha_steps::{Action, JoinPart, SetService};
+use etcdha_steps::{Action, FirstSegment, JoinPart, SetService};
 use jiff::Timestamp;
 
 use crate::commands::frontend::files::{all_paths, config_path};
@@ -80,30 +80,7 @@ pub(super) fn apply(inventory: &mut Inventory, on: &NodeName, action: &Action) {
             good_run(now).to_json().as_bytes(),
             0o644,
         ),
-        Action::FirstSegment(first) => {
-            let status = FollowerStatus {
-                updated_at: now,
-                saved_revision: Some(1),
-                unsaved_since: None,
-                error: None,
-            };
-            write(
-                setup,
-                on,
-                &first.status_file,
-                status.to_json().as_bytes(),
-                0o644,
-            );
-            set_service(
-                setup,
-                on,
-                &SetService {
-                    unit: first.service.clone(),
-                    runs: true,
-                    at_boot: false,
-                },
-            );
-        }
+        Action::FirstSegment(first) => start_follower(setup, on, first, now),
         Action::KubeadmJoin(join) if join.part == JoinPart::Node => join_node(setup, on),
         Action::KubeadmJoin(_) => start_control_plane(setup, on),
         Action::CopyFromMaster(copy) => {
@@ -273,4 +250,29 @@ fn good_run(now: Timestamp) -> LastRun {
         last_saved: None,
         before_empty_start: None,
     }
+}
+
+fn start_follower(setup: &mut NodeSetup, on: &NodeName, first: &FirstSegment, now: Timestamp) {
+    let status = FollowerStatus {
+        updated_at: now,
+        saved_revision: Some(1),
+        unsaved_since: None,
+        error: None,
+    };
+    write(
+        setup,
+        on,
+        &first.status_file,
+        status.to_json().as_bytes(),
+        0o644,
+    );
+    set_service(
+        setup,
+        on,
+        &SetService {
+            unit: first.service.clone(),
+            runs: true,
+            at_boot: false,
+        },
+    );
 }

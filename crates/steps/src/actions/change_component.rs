@@ -36,7 +36,7 @@ pub struct ComponentFileCopy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Serves {
-    Apiserver(WaitApiserver),
+    Apiserver(Box<WaitApiserver>),
     Other(WaitComponent),
 }
 

@@ -52,7 +52,7 @@ impl Api {
         let first = candidates.peek().cloned();
         // One master's copy may be damaged.
         let best = candidates
-            .find(|files| load_credentials(&files, &nodes).is_ok())
+            .find(|files| load_credentials(files, &nodes).is_ok())
             .or(first);
         drop(candidates);
         let Some(files) = best else {

@@ -109,7 +109,7 @@ fn read(
         }
         found
             .files
-            .extend(program::digest(&node.path(&file.path))?.map(|digest| (file.path, digest)));
+            .extend(program::digest(node.path(&file.path))?.map(|digest| (file.path, digest)));
     }
     for volume in declared.extra_volumes {
         let path = PathBuf::from(volume.host_path);

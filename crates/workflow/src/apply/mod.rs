@@ -296,7 +296,10 @@ async fn plan_change(
     }
     let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), inventory, &access).await?;
     change.plan.notes.splice(0..0, notes);
-    change.plan.postponed.extend([postponed, differing_fields].concat());
+    change
+        .plan
+        .postponed
+        .extend([postponed, differing_fields].concat());
     change.plan.differences.extend(differences);
     Ok(change)
 }

@@ -204,7 +204,7 @@ mod tests {
         let [local, remote] = [here, on_host].map(|receipts| {
             let dir = tempfile::tempdir().unwrap();
             for receipt in receipts {
-                store_receipt(&receipt, dir.path().join(receipt.file_name())).unwrap();
+                store_receipt(receipt, dir.path().join(receipt.file_name())).unwrap();
             }
             dir
         });

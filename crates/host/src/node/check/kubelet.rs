@@ -139,7 +139,7 @@ pub fn swap_policy_of(node: &Node) -> Result<Option<SwapPolicy>, FileError> {
 
 /// Returns the policy that a configuration file of kubeadm gives the kubelets of a new cluster.
 pub fn configured_swap_policy(kubeadm_config: &str) -> SwapPolicy {
-    let documents = yaml::documents(kubeadm_config).into_iter().flatten();
+    let documents = yaml::documents(kubeadm_config).flatten();
     let mut configs = documents.filter_map(|(_, tree)| yaml::from_tree::<Config>(&tree).ok());
     if configs.any(|config| config.fail_swap_on == Some(false)) {
         SwapPolicy::Allowed

@@ -71,7 +71,7 @@ impl ComponentPod {
             || written
                 .iter()
                 .cloned()
-                .eq(values.iter().map(|value| escaped(value).to_string()))
+                .eq(values.iter().map(|value| escaped(value)))
         {
             return Vec::new();
         }
@@ -203,7 +203,7 @@ impl ClusterConfiguration {
         let flags = declared
             .extra_args
             .iter()
-            .map(|arg| (arg.name.clone(), escaped(&arg.value).to_string()));
+            .map(|arg| (arg.name.clone(), escaped(&arg.value)));
         let settings = json!({"extraArgs": api.arguments(flags.collect()), "extraVolumes": declared.extra_volumes});
         self.merge_component(component, &json!({section: settings}))
     }

@@ -400,7 +400,7 @@ mod tests {
             };
             let checked =
                 ensure_selinux_allows(&host, &[ProxyKind::Haproxy, ProxyKind::Keepalived]);
-            checked.err().map(|refusal| refusal.fix.to_string())
+            checked.err().map(|refusal| refusal.fix)
         };
         assert_eq!(
             fix_for(&["haproxy_connect_any", "keepalived_connect_any"]).unwrap(),

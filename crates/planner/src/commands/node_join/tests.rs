@@ -113,13 +113,13 @@ fn what_would_fail_is_refused() {
     };
     refused(RefusalId::TokenRejected, |it| it.accepts_token = false);
     refused(RefusalId::HostOfOtherCluster, |it| {
-        it.host.has_joined = true
+        it.host.has_joined = true;
     });
     refused(RefusalId::HostUnfit, |it| it.host.serves = true);
     refused(RefusalId::HostUnfit, |it| it.host.unit = None);
     refused(RefusalId::HostUnfit, |it| it.kubeadm = None);
     refused(RefusalId::NoApiserver, |it| {
-        it.endpoint_error = Some("refused".into())
+        it.endpoint_error = Some("refused".into());
     });
 }
 

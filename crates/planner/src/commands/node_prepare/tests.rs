@@ -89,12 +89,7 @@ fn conflicting_configuration_by_others_is_refused() {
     let mut without_module = unprepared_host();
     without_module.kernel.modules[0].is_installed = false;
     let refusal = plan(&spec(), &[without_module]).unwrap_err();
-    assert!(
-        refusal
-            .fix
-            .to_string()
-            .contains("kernel-modules-extra-$(uname -r)")
-    );
+    assert!(refusal.fix.contains("kernel-modules-extra-$(uname -r)"));
     let mut unknown = unprepared_host();
     unknown.kernel.swap_policy = SwapPolicy::Unknown("/config.yaml".into());
     assert_eq!(refused(unknown), "swap-policy-unknown");

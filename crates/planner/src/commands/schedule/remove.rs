@@ -71,7 +71,7 @@ impl From<&JobHost> for InstalledSchedule {
         for path in job_files() {
             match services.contents(&path) {
                 Some(bytes) if is_ours(&String::from_utf8_lossy(bytes)) => {
-                    found.job_files.extend(services.removal(&path))
+                    found.job_files.extend(services.removal(&path));
                 }
                 Some(_) => found.foreign = Some(path),
                 None => {}

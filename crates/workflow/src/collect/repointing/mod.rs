@@ -187,13 +187,8 @@ impl Observer<'_> {
     }
 
     async fn ready(&self, target: &ApiserverTarget) -> Result<(), String> {
-        let access = apiserver_access(
-            &target,
-            self.hosts,
-            self.nodes,
-            self.hosts.request_timeout(),
-        )
-        .map_err(|error| error.to_string())?;
+        let access = apiserver_access(target, self.hosts, self.nodes, self.hosts.request_timeout())
+            .map_err(|error| error.to_string())?;
         ensure_ready(&access).await
     }
 

@@ -194,7 +194,7 @@ async fn apiserver(
     seen.ready = match &seen.target {
         None => Err("there is no CA to verify it with".to_owned()),
         Some(target) => {
-            match apiserver_access(&target, &spec.hosts, &nodes, spec.hosts.request_timeout()) {
+            match apiserver_access(target, &spec.hosts, &nodes, spec.hosts.request_timeout()) {
                 Ok(access) => ensure_ready(&access).await,
                 Err(error) => Err(error.to_string()),
             }

@@ -252,7 +252,7 @@ fn take_turns(
             .iter()
             .find(|elected| elected.name == program);
         let serves = match (apiserver, elected) {
-            (Some(apiserver), _) => Serves::Apiserver(apiserver.wait.clone()),
+            (Some(apiserver), _) => Serves::Apiserver(Box::new(apiserver.wait.clone())),
             (None, Some(elected)) => Serves::Other(WaitComponent {
                 program: program.to_owned(),
                 port: elected.port,

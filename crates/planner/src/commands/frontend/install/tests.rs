@@ -456,7 +456,7 @@ fn a_node_keeps_its_weights_and_times_when_the_masters_change() {
     assert!(again.is_empty(), "{}", shown(&again));
 
     let moved = CLUSTER.replace("10.0.0.13", "10.0.0.14");
-    request.spec = ClusterSpec::parse(&moved).unwrap().spec.into();
+    request.spec = ClusterSpec::parse(&moved).unwrap().spec;
     apply(&plan(&request, &nodes, None).unwrap(), &mut nodes);
     let now = node_files::own_file(&nodes[3]).unwrap();
     let servers = now.services.values().flat_map(|service| &service.servers);
