@@ -266,7 +266,7 @@ fn the_code_that_runs_a_restore_refuses_nothing() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let workflow = root.join("crates/workflow/src");
     let folders = [
-        "apply/rebuild",
+        "restore",
         "collect/repairing",
         "collect/restoring",
         "recover",
@@ -281,7 +281,7 @@ fn the_code_that_runs_a_restore_refuses_nothing() {
         "collect/remains.rs",
     ];
     found.extend(files.map(|file| workflow.join(file)));
-    found.extend(rust_files(&root.join("src/cli/snapshot/restore")));
+    found.extend(rust_files(&root.join("src/cli/restore")));
     found.retain(|file| {
         let code = without_comments_and_tests(&fs::read_to_string(file).unwrap());
         code.contains("Refusal::new(") || code.contains("::refused(")

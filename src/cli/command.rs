@@ -35,9 +35,10 @@ use super::output::{Format, Output};
 use super::recover::{self, RecoverArgs};
 use super::render::{self, RenderArgs};
 use super::reset::{self, ResetArgs};
+use super::restore::{RestoreClusterArgs, restore_cluster};
 use super::resume::{self, ResumeArgs};
 use super::session::Session;
-use super::snapshot::{self, RestoreClusterArgs, SnapshotArgs};
+use super::snapshot::{self, SnapshotArgs};
 use super::status::{self, StatusArgs};
 use super::supervised_child::{self, SupervisedChildArgs};
 use super::undo::{self, UndoArgs};
@@ -179,7 +180,7 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
         Command::Recover(args) => recover::run(&args, session, output),
         Command::Render(args) => render::run(&args, session, output),
         Command::Reset(args) => reset::run(&args, session, output),
-        Command::Restore(args) => snapshot::restore_cluster(&args, session, output),
+        Command::Restore(args) => restore_cluster(&args, session, output),
         Command::Resume(args) => resume::run(&args, session, output),
         Command::Snapshot(args) => snapshot::run(&args, session, output),
         Command::Undo(args) => undo::run(&args, session, output),

@@ -45,6 +45,7 @@ mod recover;
 mod reference;
 mod render;
 mod reset;
+mod restore;
 mod resume;
 mod runtime;
 mod secrets;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use etcdha_formats::snapshot::packing::{Recipient, recipients};
-use etcdha_workflow::config::operator_file::read_text;
+use etcdha_host::operator_file::read_text;
 
 use super::error::CliError;
 

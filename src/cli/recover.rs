@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_backup::save::{SaveRequest, Saved};
+use etcdha_backup::store::SnapshotListing;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::recovering::{Disk, RecoveryObservation};
@@ -28,8 +30,6 @@ use etcdha_workflow::recover::{
     receipts_of, unused_name,
 };
 use etcdha_workflow::snapshot::drill::{EtcdProgram, find_program};
-use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
-use etcdha_workflow::snapshot::store::SnapshotListing;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
@@ -39,12 +39,10 @@ use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::CommonArgs;
 use crate::cli::output::{Output, elapsed, sanitize};
+use crate::cli::restore::{ClusterRestore, collect_remains, ensure_members_remain};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::{
-    ClusterRestore, SavedReport, USUAL_DIRECTORY, collect_remains, ensure_members_remain,
-    list_declared_stores, save_unreported,
-};
+use crate::cli::snapshot::{SavedReport, USUAL_DIRECTORY, list_declared_stores, save_unreported};
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 

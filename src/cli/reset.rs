@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_backup::save::SaveRequest;
 use etcdha_model::NodeName;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_steps::Request;
 use etcdha_workflow::apply::reset::Reset;
-use etcdha_workflow::snapshot::save::SaveRequest;
+use etcdha_workflow::snapshot::files::FileSources;
 use serde::Serialize;
 
 use super::apiserver::parse_wait;
@@ -173,7 +174,7 @@ async fn save(
     name: &str,
     output: &Output,
 ) -> Result<String, CliError> {
-    let request = SaveRequest::plain(args.snapshot.clone(), name);
+    let request = SaveRequest::plain(args.snapshot.clone(), name, FileSources::default().reader());
     let saved = match reset.etcd() {
         Ok(access) => save_unreported(&request, &access, output).await,
         Err(error) => Err(etcd::observe_error(error)),

@@ -22,6 +22,7 @@ pub mod metrics_file;
 pub mod named_paths;
 mod names;
 pub mod node;
+pub mod operator_file;
 pub mod pairs;
 mod parallel;
 mod path;

@@ -27,6 +27,7 @@ pub mod packages;
 pub mod receipts;
 pub mod recover;
 pub mod request;
+pub mod restore;
 pub mod run;
 pub mod snapshot;
 pub mod ssh;

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_backup::save::SaveRequest;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_planner::commands::release::needs_snapshot;
-use etcdha_workflow::snapshot::save::SaveRequest;
+use etcdha_workflow::snapshot::files::FileSources;
 
 use crate::cli::change::Change;
 use crate::cli::error::CliError;
@@ -66,7 +67,11 @@ impl SnapshotFirst {
     }
 
     fn request(&self, cluster: &str) -> Result<SaveRequest, CliError> {
-        let mut request = SaveRequest::plain(self.snapshot_dir.join(""), cluster);
+        let mut request = SaveRequest::plain(
+            self.snapshot_dir.join(""),
+            cluster,
+            FileSources::default().reader(),
+        );
         request.encoding.recipients = self.recipients()?;
         Ok(request)
     }

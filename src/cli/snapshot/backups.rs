@@ -4,16 +4,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use etcdha_backup::source::SourceRequest;
+use etcdha_backup::store::{
+    SnapshotListing, StoredSnapshot, examine, is_prefix, list_on_host, list_snapshots,
+    list_with_segments,
+};
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::{Host, parallel_map};
 use etcdha_model::{BackupSpec, ClusterSpec, NodeName, SnapshotLocation};
 use etcdha_planner::commands::restore::snapshot_notes::copy_instead_advice;
 use etcdha_workflow::snapshot::files::{is_elsewhere, outlives_host};
-use etcdha_workflow::snapshot::source::SourceRequest;
-use etcdha_workflow::snapshot::store::{
-    SnapshotListing, StoredSnapshot, examine, is_prefix, list_on_host, list_snapshots,
-    list_with_segments,
-};
 use jiff::Timestamp;
 
 use super::list::list_error;
@@ -32,13 +32,13 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A snapshot or a directory of them, and the way there.
 #[derive(Clone, Debug)]
-pub(super) struct Backups {
-    pub(super) request: SourceRequest,
+pub(in crate::cli) struct Backups {
+    pub(in crate::cli) request: SourceRequest,
     /// The node on whose disk they are, unless that is this machine.
     node: Option<NodeName>,
     /// The server of the store, unless that is Amazon's.
     endpoint: Option<String>,
-    pub(super) is_directory: bool,
+    pub(in crate::cli) is_directory: bool,
 }
 
 /// Reads the cluster file for its defaults. A command that names its location needs no valid one.
@@ -239,7 +239,7 @@ impl Backups {
     }
 
     /// Lists the directory or the prefix.
-    pub(super) fn list(&self, with_segments: bool) -> Result<SnapshotListing, CliError> {
+    pub(in crate::cli) fn list(&self, with_segments: bool) -> Result<SnapshotListing, CliError> {
         let (place, store) = (&self.request.location, self.request.store.as_ref());
         let now = Timestamp::now();
         if let Some(directory) = place.path().filter(|_| self.node.is_some()) {

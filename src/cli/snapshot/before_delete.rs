@@ -1,13 +1,13 @@
 //! `--before-delete`: opens the last moment at which the backups still have some keys.
 
+use etcdha_backup::continuous::find_deletions;
+use etcdha_backup::source::Source;
+use etcdha_backup::store::SnapshotListing;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::SnapshotError;
 use etcdha_formats::snapshot::segments::{Choice, Deletion, KeySelector, Period, Stop};
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{RefusalId, counted};
-use etcdha_workflow::snapshot::continuous::find_deletions;
-use etcdha_workflow::snapshot::source::Source;
-use etcdha_workflow::snapshot::store::SnapshotListing;
 use jiff::Timestamp;
 
 use super::backups::Backups;

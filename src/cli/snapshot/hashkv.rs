@@ -1,8 +1,8 @@
 //! `etcdha snapshot hashkv`.
 
 use clap::Args;
+use etcdha_backup::inspect::snapshot_hash_kv;
 use etcdha_formats::snapshot::HashKv;
-use etcdha_workflow::snapshot::inspect::snapshot_hash_kv;
 use serde::Serialize;
 
 use super::show;

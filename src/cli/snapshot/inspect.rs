@@ -1,8 +1,8 @@
 //! `etcdha snapshot inspect`.
 
 use clap::Args;
+use etcdha_backup::inspect::snapshot_inspect;
 use etcdha_formats::snapshot::inspect::{InspectOptions, Inspection};
-use etcdha_workflow::snapshot::inspect::snapshot_inspect;
 use serde::Serialize;
 
 use super::show;

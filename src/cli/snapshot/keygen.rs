@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_backup::key::{BackupKey, ensure_key};
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::shell_word;
-use etcdha_workflow::snapshot::key::{BackupKey, ensure_key};
 use serde::Serialize;
 
 use super::source::source_error;

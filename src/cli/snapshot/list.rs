@@ -1,12 +1,12 @@
 //! `etcdha snapshot list`.
 
 use clap::Args;
+use etcdha_backup::store::{ListError, SnapshotListing, State, StoredSnapshot};
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::history::{Evidence, Relation};
 use etcdha_formats::snapshot::packing::UnsupportedFormat;
 use etcdha_model::SnapshotLocation;
 use etcdha_model::request::{Backup, SnapshotRequest, WorkflowRequest};
-use etcdha_workflow::snapshot::store::{ListError, SnapshotListing, State, StoredSnapshot};
 use jiff::Timestamp;
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! `etcdha snapshot`: one file per subcommand.
 
-mod backups;
+pub(super) mod backups;
 mod before_delete;
 mod drill;
 mod extract;
@@ -8,32 +8,29 @@ mod hashkv;
 mod inspect;
 mod keygen;
 mod list;
-mod moment;
+pub(super) mod moment;
 mod moment_args;
 mod pack_args;
 mod periods;
 mod prune;
-mod restore;
-mod save;
+pub(super) mod save;
 mod schedule;
-mod selection;
-mod source;
+pub(super) mod selection;
+pub(super) mod source;
 mod status;
-mod store_args;
+pub(super) mod store_args;
 mod total_loss;
 mod verify;
 
 pub(super) use backups::{USUAL_DIRECTORY, list_declared_stores};
 use clap::{Args, Subcommand};
+use etcdha_backup::inspect::SnapshotReadError;
+use etcdha_backup::source::Source;
 use etcdha_model::RefusalId;
 use etcdha_model::request::{Backup, SnapshotRequest};
 use etcdha_workflow::Refusal;
-use etcdha_workflow::snapshot::inspect::SnapshotReadError;
-use etcdha_workflow::snapshot::source::Source;
 pub(super) use moment_args::TypedMoment;
-pub(super) use restore::{
-    ClusterRestore, RestoreClusterArgs, collect_remains, ensure_members_remain, restore_cluster,
-};
+
 pub(super) use save::{SavedReport, save_unreported};
 use selection::Purpose;
 use source::SourceArgs;
@@ -41,6 +38,7 @@ use source::SourceArgs;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::{Output, Report};
+use super::restore;
 use super::session::Session;
 
 /// Save, verify and schedule backups
@@ -125,7 +123,7 @@ fn show<T, R: Report>(
 }
 
 /// Converts a refusal. One about a damaged file gets the exit code of `snapshot verify`.
-fn refused(refusal: Refusal) -> CliError {
+pub(super) fn refused(refusal: Refusal) -> CliError {
     match refusal.id {
         RefusalId::SnapshotDamaged | RefusalId::DigestMismatch | RefusalId::DigestMissing => {
             CliError::invalid_input(refusal)

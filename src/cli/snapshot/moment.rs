@@ -1,11 +1,11 @@
 //! Opens a moment of a continuous backup as a snapshot, and says which one it is.
 
+pub(super) use etcdha_backup::continuous::Built;
+use etcdha_backup::continuous::{MomentError, SegmentFault, build};
+use etcdha_backup::source::{Source, SourceError, SourceRequest};
+use etcdha_backup::store::SnapshotListing;
 use etcdha_formats::snapshot::segments::{At, Choice, Period, choose};
 use etcdha_model::SnapshotLocation;
-pub(super) use etcdha_workflow::snapshot::continuous::Built;
-use etcdha_workflow::snapshot::continuous::{MomentError, SegmentFault, build};
-use etcdha_workflow::snapshot::source::{Source, SourceError, SourceRequest};
-use etcdha_workflow::snapshot::store::SnapshotListing;
 use jiff::{SignedDuration, Timestamp};
 
 use super::list::time;
@@ -82,7 +82,7 @@ pub(super) fn build_choice(
 }
 
 /// Returns the JSON of the moment that `source` has, if it is from a continuous backup.
-pub(super) fn document(source: &Source) -> Option<v1::ChosenMoment> {
+pub(in crate::cli) fn document(source: &Source) -> Option<v1::ChosenMoment> {
     source.moment.map(|chosen| v1::ChosenMoment {
         revision: chosen.moment.revision,
         time: chosen.moment.time.to_string(),

@@ -8,12 +8,12 @@ use jiff::Zoned;
 #[derive(Args, Clone, Debug, Default)]
 #[group(id = "moment", multiple = false)]
 #[command(next_help_heading = "Moment")]
-pub(super) struct MomentArgs {
+pub(in crate::cli) struct MomentArgs {
     /// The moment to use: latest, a revision, or a time, such as '2026-02-03 14:05 UTC' or '10
     /// minutes ago'. A time without a zone is this machine's
     // ETCDHA_AT is the time of day of a schedule.
     #[arg(long, value_name = "MOMENT", env = "ETCDHA_AT_MOMENT", value_parser = TypedMoment::parse)]
-    pub(super) at: Option<TypedMoment>,
+    pub(in crate::cli) at: Option<TypedMoment>,
 
     /// Use the last moment before the keys with this prefix, or namespace/NAME, were deleted
     #[arg(long, value_name = "PREFIX")]
@@ -30,7 +30,7 @@ impl MomentArgs {
     }
 
     /// Returns true if the operator has not chosen any moment.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::cli) fn is_empty(&self) -> bool {
         self.at.is_none() && self.before_delete.is_none() && !self.before_empty_start
     }
 }
@@ -40,7 +40,7 @@ impl MomentArgs {
 pub(in crate::cli) struct TypedMoment {
     at: At,
     /// True if the same text may mean another moment later, or on another machine.
-    pub(super) is_relative: bool,
+    pub(in crate::cli) is_relative: bool,
 }
 
 impl TypedMoment {

@@ -1,7 +1,7 @@
 //! The part of `snapshot list` that shows what a continuous backup can restore.
 
+use etcdha_backup::store::SnapshotListing;
 use etcdha_formats::snapshot::segments::{Gap, Moment, gaps};
-use etcdha_workflow::snapshot::store::SnapshotListing;
 use jiff::Timestamp;
 
 use super::list::time;

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_backup::store::{
+    PruneDecision, PruneRequest, StoredSnapshot, is_intact, list_with_segments, plan,
+};
 use etcdha_clients::s3::S3Access;
 use etcdha_engine::Context;
 use etcdha_formats::snapshot::{Reason, Retention};
@@ -10,9 +13,6 @@ use etcdha_model::{SnapshotLocation, parse_duration};
 use etcdha_steps::{Action, Step};
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::run::Run;
-use etcdha_workflow::snapshot::store::{
-    PruneDecision, PruneRequest, StoredSnapshot, is_intact, list_with_segments, plan,
-};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 

@@ -6,17 +6,17 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use clap::Args;
+use etcdha_backup::save::{
+    Candidate, FailedMember, ObserveError, SaveError, SaveEvents, SavePlan, SaveRequest, Saved,
+    Transfer,
+};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::packing::PackOptions;
 use etcdha_model::request::{Query, SnapshotRequest};
 use etcdha_model::{BackupSpec, ClientUrl, SnapshotLocation, counted, some_of};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::snapshot::files::FileSources;
-use etcdha_workflow::snapshot::save::{
-    Candidate, FailedMember, ObserveError, SaveError, SaveEvents, SavePlan, SaveRequest, Saved,
-    Transfer,
-};
-use etcdha_workflow::{Cluster, snapshot};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -24,14 +24,13 @@ use super::backups::named_or_declared_store;
 use super::pack_args::PackArgs;
 use super::store_args::{self, StoreArgs};
 use crate::cli::args::EtcdArgs;
-use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
-use crate::cli::etcd;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Progress, Report, Style, Table, bytes, count, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
+use crate::cli::{cluster_source, etcd};
 
 /// Save a snapshot of the cluster and verify it against the members
 ///
@@ -106,7 +105,7 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
         encoding: encoding(args, &location, backup, output)?,
         location,
         copies: args.to.clone(),
-        files: file_sources(spec.as_ref(), session)?,
+        hosts: file_sources(spec.as_ref(), session)?.reader(),
         scratch: args.pack.scratch.clone(),
         spares_etcd: false,
         store,
@@ -194,7 +193,7 @@ async fn make_plan(
     access: &ClusterAccess,
     output: &Output,
 ) -> Result<SavePlan, CliError> {
-    let observed = snapshot::save::observe(request, access).await;
+    let observed = etcdha_backup::save::observe(request, access).await;
     let observed = observed.map_err(|error| match error {
         ObserveError::Cluster(error) => etcd::cluster_error(&error),
         ObserveError::File(error) => file_error(
@@ -204,7 +203,7 @@ async fn make_plan(
         ObserveError::Store(error) => store_args::store_error(&error),
         ObserveError::NoStore(_) => CliError::from(error),
     })?;
-    let plan = snapshot::save::plan(request, observed).map_err(CliError::refusal)?;
+    let plan = etcdha_backup::save::plan(request, observed).map_err(CliError::refusal)?;
     for warning in &plan.warnings {
         output.warn(warning);
     }
@@ -219,7 +218,7 @@ async fn execute(
 ) -> Result<Saved, CliError> {
     let events = ProgressEvents::new(output);
     let store = request.store.as_ref();
-    let saved = snapshot::save::save(plan, access, store, request.now, &events).await;
+    let saved = etcdha_backup::save::save(plan, access, store, request.now, &events).await;
     let saved = saved.map_err(save_error)?;
     events.done();
     Ok(saved)
@@ -251,7 +250,7 @@ pub(in crate::cli) async fn save_unreported(
 
 /// Converts a file error and adds `fix`, unless it has generic advice already, as a full disk or a
 /// missing permission does.
-pub(super) fn file_error(error: impl Error + 'static, fix: &str) -> CliError {
+pub(in crate::cli) fn file_error(error: impl Error + 'static, fix: &str) -> CliError {
     let cause = error
         .source()
         .and_then(|cause| cause.downcast_ref::<io::Error>());

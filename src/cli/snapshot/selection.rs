@@ -1,13 +1,10 @@
 //! Chooses what a directory of backups stands for, and opens it.
 
+use etcdha_backup::source::Source;
+use etcdha_backup::store::{SnapshotListing, StoredSnapshot, choice_needed_after_empty_start};
 use etcdha_formats::snapshot::history::{Evidence, Relation};
 use etcdha_formats::snapshot::segments::At;
 use etcdha_model::request::SnapshotRequest;
-
-use etcdha_workflow::snapshot::source::Source;
-use etcdha_workflow::snapshot::store::{
-    SnapshotListing, StoredSnapshot, choice_needed_after_empty_start,
-};
 use jiff::Timestamp;
 
 use super::backups::Backups;
@@ -21,7 +18,7 @@ use crate::cli::output::{Output, sanitize};
 
 /// What a backup is opened for. That decides what a directory stands for if no moment is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(in crate::cli) enum Purpose {
     /// A command that works on one file takes the newest snapshot.
     Snapshot,
     /// A check takes what a restore would, but does not pass over a damaged snapshot.
@@ -31,7 +28,7 @@ pub(super) enum Purpose {
 }
 
 /// Opens the named snapshot, or the chosen moment of a directory.
-pub(super) fn open(
+pub(in crate::cli) fn open(
     backups: &Backups,
     wanted: &MomentArgs,
     purpose: Purpose,

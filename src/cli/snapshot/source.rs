@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_backup::source::{Source, SourceError, SourceProgress, SourceRequest};
 use etcdha_formats::snapshot::packing::UnpackError;
 use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{RefusalId, SnapshotLocation, some_of};
 use etcdha_workflow::snapshot;
-use etcdha_workflow::snapshot::source::{Source, SourceError, SourceProgress, SourceRequest};
 
 use super::backups::Backups;
 use super::moment_args::MomentArgs;
@@ -22,7 +22,7 @@ use crate::cli::session::Session;
 
 /// The snapshot, and the flags for reading one that is compressed, encrypted or in a store.
 #[derive(Args, Clone, Debug)]
-pub(super) struct SourceArgs {
+pub(in crate::cli) struct SourceArgs {
     /// A snapshot or a copy of a member's database, or a directory of backups: a path, NODE:/PATH or
     /// s3://BUCKET/KEY. It may be compressed or encrypted [default: the location of backup: in the
     /// cluster file, else /var/backups/etcd on its hosts]
@@ -30,7 +30,7 @@ pub(super) struct SourceArgs {
     file: Option<SnapshotLocation>,
 
     #[command(flatten)]
-    pub(super) moment: MomentArgs,
+    pub(in crate::cli) moment: MomentArgs,
     #[command(flatten)]
     unpack: UnpackArgs,
     #[command(flatten)]
@@ -51,16 +51,16 @@ struct UnpackArgs {
 }
 
 impl SourceArgs {
-    pub(super) fn has_identity(&self) -> bool {
+    pub(in crate::cli) fn has_identity(&self) -> bool {
         self.unpack.identity.is_some()
     }
 
-    pub(super) fn has_location(&self) -> bool {
+    pub(in crate::cli) fn has_location(&self) -> bool {
         self.file.is_some()
     }
 
     /// Returns the same key and store for the newest backup in another place.
-    pub(super) fn for_location(&self, location: &SnapshotLocation) -> Self {
+    pub(in crate::cli) fn for_location(&self, location: &SnapshotLocation) -> Self {
         Self {
             file: Some(location.clone()),
             moment: MomentArgs::default(),
@@ -68,7 +68,7 @@ impl SourceArgs {
         }
     }
 
-    pub(super) fn find(&self, session: &Session) -> Result<Backups, CliError> {
+    pub(in crate::cli) fn find(&self, session: &Session) -> Result<Backups, CliError> {
         let mut backups = Backups::find(self.file.as_ref(), &self.store, session)?;
         backups.request.identity.clone_from(&self.unpack.identity);
         backups.request.scratch.clone_from(&self.unpack.scratch);
@@ -77,7 +77,7 @@ impl SourceArgs {
 
     /// Finds the backups and opens the chosen one, showing progress if it has to be fetched, decoded or
     /// built.
-    pub(super) fn open(
+    pub(in crate::cli) fn open(
         &self,
         purpose: Purpose,
         session: &Session,
@@ -90,7 +90,7 @@ impl SourceArgs {
 }
 
 /// Why a snapshot could not be opened. Damage counts as a problem found (exit 5), not a failure.
-pub(super) struct OpenError {
+pub(in crate::cli) struct OpenError {
     pub(super) error: CliError,
     pub(super) is_damage: bool,
 }
@@ -100,7 +100,7 @@ impl OpenError {
     ///
     /// # Errors
     /// The error itself, unless the snapshot is damaged.
-    pub(super) fn end(self, output: &Output) -> Result<ExitCode, CliError> {
+    pub(in crate::cli) fn end(self, output: &Output) -> Result<ExitCode, CliError> {
         if !self.is_damage {
             return Err(self.error);
         }
@@ -111,7 +111,7 @@ impl OpenError {
 
 impl OpenError {
     /// Converts to an error. Damage gets the exit code of `snapshot verify`.
-    pub(super) fn into_cli_error(self) -> CliError {
+    pub(in crate::cli) fn into_cli_error(self) -> CliError {
         if self.is_damage {
             self.error.as_invalid_input(RefusalId::SnapshotDamaged)
         } else {
@@ -146,7 +146,7 @@ pub(super) fn open_files(
 
 /// Like [`open_files`], but if a directory was named, the files of an earlier snapshot in it may take
 /// the place of incomplete ones.
-pub(super) fn open_best_files(
+pub(in crate::cli) fn open_best_files(
     backups: &Backups,
     source: &Source,
     output: &Output,
@@ -179,7 +179,7 @@ pub(super) fn open_best_files(
 
 /// Opens the files of another snapshot in the directory, for one that was saved without any. They have yet
 /// to be compared with the data.
-pub(super) fn open_files_of_directory(
+pub(in crate::cli) fn open_files_of_directory(
     backups: &Backups,
     source: &Source,
     output: &Output,
@@ -220,7 +220,7 @@ pub(super) fn fetch_and_unpack(
         running: None,
     };
     // Run inside the runtime, which handles signals.
-    let opened = block_on(snapshot::source::open(request, |opening| {
+    let opened = block_on(etcdha_backup::source::open(request, |opening| {
         shown.update(opening);
         !etcdha_host::interrupt::is_requested()
     }))?;

@@ -1,10 +1,10 @@
 //! `etcdha snapshot status`.
 
 use clap::Args;
+use etcdha_backup::inspect::{lacks_digest, snapshot_status};
+use etcdha_backup::source::Source;
 use etcdha_formats::snapshot::{Status, StorageVersion};
 use etcdha_planner::commands::restore::snapshot_notes::{COPY_LACKS, copy_instead_advice};
-use etcdha_workflow::snapshot::inspect::{lacks_digest, snapshot_status};
-use etcdha_workflow::snapshot::source::Source;
 use serde::Serialize;
 
 use super::show;

@@ -10,8 +10,8 @@ use clap::{Args, ValueEnum};
 use etcdha_clients::s3::{
     AccessError, ProxySettings, S3Access, S3Credentials, S3Error, S3Settings,
 };
+use etcdha_host::operator_file::{self, SecretFileError};
 use etcdha_model::{BackupSpec, SnapshotLocation, StoreSpec, shell_word};
-use etcdha_workflow::config::operator_file::{self, SecretFileError};
 use zeroize::Zeroizing;
 
 use super::backups::{declared_cluster, split_node};
@@ -81,7 +81,7 @@ fn parse_location(text: &OsStr) -> Result<SnapshotLocation, Box<dyn Error + Send
 }
 
 /// Parses a location that this process opens itself, and that is shown as it was typed.
-pub(super) fn read_location_parser() -> impl TypedValueParser<Value = SnapshotLocation> {
+pub(in crate::cli) fn read_location_parser() -> impl TypedValueParser<Value = SnapshotLocation> {
     OsStringValueParser::new().try_map(|text: OsString| SnapshotLocation::parse(&text))
 }
 

@@ -3,15 +3,15 @@
 //! Invariant: the verdict changes an exit code only if files that were saved are damaged. A cluster
 //! file or a host that can't be read leaves something unchecked, and is no error.
 
-use etcdha_inventory::backup_files::check_pairs;
 use std::collections::BTreeMap;
 
+use etcdha_backup::source::Source;
+use etcdha_backup::store::{State, StoredSnapshot};
 use etcdha_formats::snapshot::saved_files::RecordedFiles;
 use etcdha_formats::snapshot::{RecordedCluster, SnapshotRecord};
+use etcdha_inventory::backup_files::check_pairs;
 use etcdha_model::{ClusterSpec, SnapshotLocation};
 use etcdha_workflow::snapshot::files::{FileSources, Survival, survival, trust_in_use};
-use etcdha_workflow::snapshot::source::Source;
-use etcdha_workflow::snapshot::store::{State, StoredSnapshot};
 
 use super::backups::Backups;
 use super::source::open_files;

@@ -3,15 +3,14 @@
 use std::fmt::Write as _;
 
 use clap::Args;
+use etcdha_backup::inspect::snapshot_verify;
 use etcdha_formats::snapshot::verify::{
     Finding, Rule, Severity, Verification, VerifiedContents, VerifyOptions,
 };
-use etcdha_model::SnapshotLocation;
-use etcdha_model::hex;
+use etcdha_model::{SnapshotLocation, hex};
 use etcdha_planner::commands::restore::snapshot_notes::{
     COPY_LACKS, copy_instead_advice, encryption_keys_note,
 };
-use etcdha_workflow::snapshot::inspect::snapshot_verify;
 use serde::Serialize;
 
 use super::hashkv;

@@ -29,7 +29,7 @@ use crate::{Cluster, ObserveError};
 
 /// Returns an inventory of these nodes, with the facts for the guards of their hosts. With
 /// [`Servers::Present`], as for `reset`, no host joins.
-pub(super) async fn survey(
+pub(crate) async fn survey(
     request: &ApplyRequest,
     facts: &ClusterNodes,
     servers: Servers,
@@ -69,7 +69,7 @@ async fn kube_proxy_rejection(
 }
 
 /// The releases of kubeadm and the kubelet with which a host is going to join.
-pub(super) fn versions(
+pub(crate) fn versions(
     request: &ApplyRequest,
     node: &NodeFacts,
 ) -> Result<[Option<KubernetesVersion>; 2], ObserveError> {
@@ -205,7 +205,7 @@ fn taken_address(
 }
 
 /// Adds the proxies to an inventory from [`survey`], and tries their address if none is installed.
-pub(super) fn add_proxies(
+pub(crate) fn add_proxies(
     request: &ApplyRequest,
     inventory: &mut Inventory,
 ) -> Result<(), ObserveError> {

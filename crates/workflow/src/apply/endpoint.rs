@@ -8,7 +8,7 @@ use super::resolve::name_use;
 use crate::Cluster;
 
 /// Asks the nodes what the cluster file's endpoint stands for, unless the front end serves it.
-pub(super) fn observe_name(spec: &Cluster) -> Result<NameUse, FileError> {
+pub(crate) fn observe_name(spec: &Cluster) -> Result<NameUse, FileError> {
     let endpoint = shared_endpoint(spec).filter(|_| spec.frontend.vip.is_none());
     endpoint.map_or(Ok(NameUse::Shared), |endpoint| name_use(spec, &endpoint))
 }

@@ -72,7 +72,7 @@ fn holder_of_missing_ca(spec: &Cluster) -> Result<Option<NodeName>, ObserveError
 }
 
 /// Plans for a cluster that runs.
-pub(super) async fn plan_change(
+pub(crate) async fn plan_change(
     request: ApplyRequest,
     is_new: bool,
 ) -> Result<MemberChange<phase::Phase>, ObserveError> {

@@ -9,24 +9,23 @@
 
 mod absent;
 mod balancers;
-mod check_hosts;
+pub(crate) mod check_hosts;
 mod components;
-mod create;
+pub(crate) mod create;
 mod declare;
-mod endpoint;
+pub(crate) mod endpoint;
 mod etcd_changes;
 mod etcd_only;
 mod fields;
 mod first_request;
 pub mod named_files;
-mod newcomers;
-mod observe;
-mod phase;
-mod preflight;
-pub mod rebuild;
+pub(crate) mod newcomers;
+pub(crate) mod observe;
+pub(crate) mod phase;
+pub(crate) mod preflight;
 pub mod reset;
 mod resolve;
-mod setup;
+pub(crate) mod setup;
 mod shared_files;
 mod still_used;
 mod verify;
@@ -119,7 +118,7 @@ impl ApplyRequest {
         context
     }
 
-    fn planning(&self) -> Planning<NodesRequest> {
+    pub(crate) fn planning(&self) -> Planning<NodesRequest> {
         let request = NodesRequest {
             inputs: self.inputs.clone(),
             ignored_checks: self.ignored_checks.clone(),
@@ -152,7 +151,7 @@ impl ApplyRequest {
         }
     }
 
-    fn empty_inventory(&self) -> Inventory {
+    pub(crate) fn empty_inventory(&self) -> Inventory {
         Inventory::new(Some(self.spec.spec.clone()), Timestamp::now())
     }
 
@@ -187,12 +186,12 @@ impl ApplyRequest {
         self.add.with(RepointRequest::new(ServerSelection::All))
     }
 
-    fn etcd(&self) -> Result<ClusterAccess, ObserveError> {
+    pub(crate) fn etcd(&self) -> Result<ClusterAccess, ObserveError> {
         Ok(cluster_access(self.access.clone(), Some(&self.spec))?)
     }
 
     /// Lets all parts of the request use the same cluster.
-    fn set_spec(&mut self, spec: Cluster) {
+    pub(crate) fn set_spec(&mut self, spec: Cluster) {
         (self.add.spec, self.remove.spec) = (spec.clone(), spec.clone());
         self.spec = spec;
     }
@@ -259,7 +258,7 @@ async fn plan_course(mut request: ApplyRequest) -> Result<Planned, ObserveError>
 }
 
 /// Plans for a cluster that runs. The hosts of one that `is_new` are prepared already.
-async fn plan_change(
+pub(crate) async fn plan_change(
     request: ApplyRequest,
     is_new: bool,
 ) -> Result<MemberChange<phase::Phase>, ObserveError> {
@@ -306,7 +305,7 @@ async fn plan_change(
 
 /// Plans what follows once the first master of a new or rebuilt cluster serves. The operator has
 /// seen only an outline of that, without its warnings.
-async fn plan_rest<'r>(
+pub(crate) async fn plan_rest<'r>(
     run: ActiveRun<'r>,
     request: ApplyRequest,
     events: &dyn Events,

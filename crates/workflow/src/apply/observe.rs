@@ -135,7 +135,7 @@ pub(super) fn etcd_hosts(
 }
 
 /// Finds the first master that has an administrator's kubeconfig and a ready apiserver.
-pub(super) async fn find_source(
+pub(crate) async fn find_source(
     spec: &Cluster,
     reachable: &[&MemberSpec],
     timeout: Duration,

@@ -26,7 +26,7 @@ const NODES_READY: Duration = Duration::from_secs(120);
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Phase {
+pub(crate) struct Phase {
     work: Work,
     request: Arc<ApplyRequest>,
     /// The state before the first phase, from which all phases are predicted.
@@ -56,7 +56,7 @@ pub(super) async fn plan_all(
 }
 
 /// Collects what a phase needs to know about these nodes now, and plans it. No apiserver is asked.
-pub(super) fn plan_for_nodes(
+pub(crate) fn plan_for_nodes(
     stage: &Stage,
     request: &ApplyRequest,
     facts: &ClusterNodes,

@@ -9,7 +9,7 @@ use crate::{Cluster, Refusal};
 
 /// The members whose hosts can be logged in to. The others are left alone: a large cluster always
 /// has one that is down, and a worker must be able to join while a master is.
-pub(super) fn reachable(spec: &Cluster) -> Vec<&MemberSpec> {
+pub(crate) fn reachable(spec: &Cluster) -> Vec<&MemberSpec> {
     let is_up = |member| spec.host(member).login_error().is_none().then_some(member);
     parallel_map(&spec.members, is_up)
         .into_iter()
@@ -18,7 +18,7 @@ pub(super) fn reachable(spec: &Cluster) -> Vec<&MemberSpec> {
 }
 
 /// Checks that every reachable host is the right one and can run programs. Returns the others.
-pub(super) fn check_access(spec: &Cluster) -> Result<Vec<MemberSpec>, Refusal> {
+pub(crate) fn check_access(spec: &Cluster) -> Result<Vec<MemberSpec>, Refusal> {
     let reachable = reachable(spec);
     identity::ensure(spec, reachable.iter().copied())?;
     planner::ensure_roles_fit(spec)?;

@@ -59,7 +59,7 @@ pub(super) async fn add_from_api(
 }
 
 /// Adds those of the parts that are read from the hosts, unless the inventory has them already.
-pub(super) fn add(
+pub(crate) fn add(
     request: &ApplyRequest,
     parts: &[SetupPart],
     inventory: &mut Inventory,

@@ -28,8 +28,8 @@ use jiff::Timestamp;
 
 use super::Refusal;
 use super::certs::on_host::{PairCriteria, check_pair_files};
-use super::config::operator_file::SecretFileError;
 use super::frontend::write::WriteError;
+use etcdha_host::operator_file::SecretFileError;
 
 pub use apply::plan;
 pub use create::{CreateRequest, FrontendOptions, file_name, make, store};

@@ -16,8 +16,8 @@ use zeroize::Zeroizing;
 
 use super::{BundlingError, ensure_valid};
 use crate::config::file::DEFAULT_PATHS;
-use crate::config::operator_file::read_secret;
 use crate::{Cluster, Refusal};
+use etcdha_host::operator_file::read_secret;
 
 /// A validated bundle.
 #[derive(Clone, Debug)]

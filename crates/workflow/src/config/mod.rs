@@ -2,5 +2,4 @@
 
 pub mod file;
 pub(crate) mod kubeadm_file;
-pub mod operator_file;
 pub(crate) mod writable;

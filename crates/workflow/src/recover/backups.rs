@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_backup::store::{SnapshotListing, list_on_host};
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::segments::Moment;
 use etcdha_host::Host;
@@ -12,7 +13,6 @@ use etcdha_planner::commands::recover::Backup;
 use jiff::Timestamp;
 
 use crate::Cluster;
-use crate::snapshot::store::{SnapshotListing, list_on_host};
 
 /// Where backups are looked for.
 #[derive(Debug)]

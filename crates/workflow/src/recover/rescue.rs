@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use etcdha_backup::save::{SaveRequest, Saved};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::recovering::RecoveryObservation;
 use etcdha_model::request::SnapshotRequest;
@@ -18,7 +19,7 @@ use super::boot::{BootError, boot};
 use super::disk::DiskCopies;
 use super::program::choose_program;
 use crate::snapshot::drill::EtcdProgram;
-use crate::snapshot::save::{SaveRequest, Saved};
+use crate::snapshot::files::FileSources;
 use crate::{Cluster, Refusal};
 
 /// What a snapshot is built from, and how.
@@ -102,7 +103,11 @@ impl Rescue<'_> {
             replayed();
             let request = SaveRequest {
                 endpoint: Some(copy.endpoint().clone()),
-                ..SaveRequest::plain(self.file.clone(), &self.spec.name)
+                ..SaveRequest::plain(
+                    self.file.clone(),
+                    &self.spec.name,
+                    FileSources::default().reader(),
+                )
             };
             let saved = events.save(&request, copy.access()).await?;
             events.note(&format!("The snapshot is made of {described}."));

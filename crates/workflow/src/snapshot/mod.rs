@@ -1,12 +1,7 @@
-//! Workflows for snapshot files: saving, storing, inspecting, scheduling and testing them.
+//! The commands for snapshots that need hosts: they collect the files for a rebuild, install schedules,
+//! and restore a snapshot on one member or for a drill. The crate `backup` saves and stores snapshots.
 
-pub mod continuous;
 pub mod drill;
 pub mod files;
-pub mod inspect;
-pub mod key;
 pub mod restore;
-pub mod save;
 pub mod schedule;
-pub mod source;
-pub mod store;

@@ -15,7 +15,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
 use super::error::SshError;
-use crate::config::operator_file::{read_secret, read_text};
+use etcdha_host::operator_file::{read_secret, read_text};
 
 /// The environment variable that names the file with the sudo password.
 pub(super) const SUDO_VARIABLE: &str = "ETCDHA_SUDO_PASSWORD_FILE";

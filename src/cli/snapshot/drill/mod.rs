@@ -7,6 +7,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_backup::source::Source;
+use etcdha_backup::store::StoredSnapshot;
 use etcdha_model::{SnapshotLocation, parse_duration};
 use etcdha_workflow::snapshot;
 use etcdha_workflow::snapshot::drill::{
@@ -14,8 +16,6 @@ use etcdha_workflow::snapshot::drill::{
     choose, find_program, observe, write_metrics,
 };
 use etcdha_workflow::snapshot::restore::ObserveError;
-use etcdha_workflow::snapshot::source::Source;
-use etcdha_workflow::snapshot::store::StoredSnapshot;
 use jiff::Timestamp;
 
 use self::report::{DrillReport, PlanReport};

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_backup::continuous::{FollowEvents, FollowJob, FollowOptions, Followers};
 use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_formats::snapshot::schedule::{FollowerStatus, Share};
 use etcdha_host::files;
 use etcdha_model::parse_duration;
-use etcdha_workflow::snapshot::continuous::{FollowEvents, FollowJob, FollowOptions, Followers};
 use jiff::Timestamp;
 
 use super::job::JobArgs;

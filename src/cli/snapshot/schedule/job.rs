@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_backup::save::SaveRequest;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::S3Access;
 use etcdha_formats::snapshot::schedule::Cadence;
 use etcdha_model::{SnapshotLocation, TimeOfDay, parse_duration};
 use etcdha_planner::commands::schedule::{JobAccess, JobSettings, default_jitter};
 use etcdha_workflow::snapshot::files::FileSources;
-use etcdha_workflow::snapshot::save::SaveRequest;
 use jiff::Timestamp;
 
 use crate::cli::args::EtcdArgs;
@@ -182,10 +182,11 @@ impl JobArgs {
             location: self.place.join(""),
             copies: self.to.clone(),
             encoding: self.pack.packing()?,
-            files: FileSources {
+            hosts: FileSources {
                 carried: self.carried_files.clone(),
                 ..file_sources(spec.as_ref(), session)?
-            },
+            }
+            .reader(),
             scratch: self.pack.scratch.clone(),
             spares_etcd: true,
             store: store.access(self.places())?.map(S3Access::unattended),

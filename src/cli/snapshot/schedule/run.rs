@@ -6,23 +6,22 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use etcdha_backup::save::{SaveRequest, Saved};
+use etcdha_backup::store::{PruneRequest, SnapshotListing, State, list_snapshots};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::history::Evidence;
 use etcdha_formats::snapshot::schedule::{Cadence, LastRun, Metrics, Share};
 use etcdha_model::SnapshotLocation;
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot::files::is_elsewhere;
-use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
 use etcdha_workflow::snapshot::schedule::{
     Telemetry, last_before_empty_start, last_run, last_saved, record_run,
 };
-use etcdha_workflow::snapshot::store::{PruneRequest, SnapshotListing, State, list_snapshots};
 use jiff::{SignedDuration, Timestamp};
 
 use super::job::JobArgs;
 use crate::cli::args::ChangeArgs;
-use crate::cli::change::Scope;
-use crate::cli::change::run_error;
+use crate::cli::change::{Scope, run_error};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -419,8 +418,8 @@ fn seconds(at: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
+    use etcdha_backup::store::StoredSnapshot;
     use etcdha_formats::snapshot::example_record;
-    use etcdha_workflow::snapshot::store::StoredSnapshot;
 
     use super::*;
 

@@ -19,12 +19,12 @@ use crate::hosts::etcd_service;
 use crate::{Cluster, ObserveError, new_host};
 
 /// Reads the hosts of an external etcd.
-pub(in crate::apply) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
+pub(crate) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
     let is_external = spec.topology == Topology::External;
     observe_some(spec, spec.etcd_members().filter(|_| is_external))
 }
 
-pub(in crate::apply) fn observe_some<'m>(
+pub(crate) fn observe_some<'m>(
     spec: &Cluster,
     members: impl Iterator<Item = &'m MemberSpec>,
 ) -> Result<Vec<EtcdHost>, ObserveError> {
@@ -49,7 +49,7 @@ pub(in crate::apply) fn observe_some<'m>(
 
 /// Adds the steps that give the hosts of a new etcd its program, its user and the CA's key. Returns
 /// the release that each will run, as far as that is known.
-pub(in crate::apply) fn add_preparations(
+pub(crate) fn add_preparations(
     request: &ApplyRequest,
     hosts: &mut [EtcdHost],
 ) -> Result<Vec<(NodeName, EtcdVersion)>, ObserveError> {
@@ -74,7 +74,7 @@ pub(in crate::apply) fn add_preparations(
 }
 
 /// Observes what `certs gen` needs to give these nodes the certificates that they lack.
-pub(in crate::apply) fn observe_certificates(
+pub(crate) fn observe_certificates(
     request: &ApplyRequest,
     spec: &Cluster,
     nodes: Vec<NodeName>,
@@ -99,7 +99,7 @@ pub(in crate::apply) fn observe_certificates(
 }
 
 /// Returns an inventory of bare hosts, with these hosts of an external etcd.
-pub(in crate::apply) fn inventory(request: &ApplyRequest, external: &[EtcdHost]) -> Inventory {
+pub(crate) fn inventory(request: &ApplyRequest, external: &[EtcdHost]) -> Inventory {
     let spec = &request.spec;
     let first = spec.etcd_members().next();
     let mut inventory = request.empty_inventory();
@@ -112,7 +112,7 @@ pub(in crate::apply) fn inventory(request: &ApplyRequest, external: &[EtcdHost])
     inventory
 }
 
-pub(super) fn external_hosts(inventory: &Inventory) -> &[EtcdHost] {
+pub(crate) fn external_hosts(inventory: &Inventory) -> &[EtcdHost] {
     inventory
         .bare_hosts
         .known()
@@ -120,7 +120,7 @@ pub(super) fn external_hosts(inventory: &Inventory) -> &[EtcdHost] {
 }
 
 /// Adds the certificates of the first master and of the external members. Returns the CA, if it exists.
-pub(in crate::apply) fn add_certificates(
+pub(crate) fn add_certificates(
     request: &ApplyRequest,
     inventory: &mut Inventory,
 ) -> Result<Option<CertificateAuthority>, ObserveError> {
@@ -135,7 +135,7 @@ pub(in crate::apply) fn add_certificates(
 }
 
 /// Counts the keys of Kubernetes in an external etcd, unless they are those of an earlier run.
-pub(super) async fn add_keys(
+pub(crate) async fn add_keys(
     request: &ApplyRequest,
     inventory: &mut Inventory,
 ) -> Result<(), ObserveError> {

@@ -2,8 +2,8 @@
 //!
 //! Masters that were all reinstalled need a restore, not a new cluster beside their workers.
 
-pub(super) mod etcd;
-pub(super) mod observe;
+pub(crate) mod etcd;
+pub(crate) mod observe;
 
 use etcdha_engine::{Context, Events};
 use etcdha_inventory::Inventory;
@@ -181,7 +181,7 @@ impl phases::Phase for Phase {
 }
 
 /// Returns the main steps by which the other nodes are going to join the first master.
-pub(super) fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
+pub(crate) fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
     let mut inventory = bare.inventory(request);
     setup::add(request, &[SetupPart::Proxies], &mut inventory)?;
     Ok(creation::outline(&request.planning(), &inventory)?)

@@ -26,25 +26,22 @@ use crate::apply::{ApplyRequest, absent, check_hosts, preflight, shared_files};
 use crate::{Cluster, ObserveError};
 
 /// Hosts without a cluster.
-pub(in crate::apply) struct Bare {
+pub(crate) struct Bare {
     /// The facts, as if the first master served already but had not joined.
-    pub(in crate::apply) facts: ClusterNodes,
-    pub(in crate::apply) config: InitConfig,
+    pub(crate) facts: ClusterNodes,
+    pub(crate) config: InitConfig,
     /// Only a stacked etcd has one.
-    pub(in crate::apply) first_member: Option<FirstMember>,
+    pub(crate) first_member: Option<FirstMember>,
     /// The hosts of an external etcd.
-    pub(in crate::apply) external: Vec<EtcdHost>,
+    pub(crate) external: Vec<EtcdHost>,
     /// True if an earlier `kubeadm init` has not ended.
-    pub(in crate::apply) is_resumed: bool,
-    pub(in crate::apply) notes: Vec<String>,
+    pub(crate) is_resumed: bool,
+    pub(crate) notes: Vec<String>,
 }
 
 /// True if no master has finished `kubeadm init` or joined. With a master out of reach, that is not
 /// known.
-pub(in crate::apply) fn is_due(
-    spec: &Cluster,
-    skipped: &[MemberSpec],
-) -> Result<bool, ObserveError> {
+pub(crate) fn is_due(spec: &Cluster, skipped: &[MemberSpec]) -> Result<bool, ObserveError> {
     for master in spec.control_planes() {
         let has = |path: &str| stat::exists(spec.node(master).path(path));
         if skipped.contains(master) || (has(ADMIN_CONF)? && !has(KubeadmInit::UNFINISHED)?) {
@@ -55,7 +52,7 @@ pub(in crate::apply) fn is_due(
     Ok(true)
 }
 
-pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
+pub(crate) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     let spec = &request.spec;
     let first = first_master(spec)?;
     let node = spec.node(first);
@@ -105,7 +102,7 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
 
 /// Observes those of `members` that are nodes. A master whose `kubeadm init` is `resumed` counts as
 /// bare.
-pub(in crate::apply) fn observe_nodes<'m>(
+pub(crate) fn observe_nodes<'m>(
     spec: &Cluster,
     members: impl Iterator<Item = &'m MemberSpec>,
     ca: &[u8],
@@ -128,7 +125,7 @@ pub(in crate::apply) fn observe_nodes<'m>(
 }
 
 /// Returns the facts as if `first` served already, but had not joined.
-pub(in crate::apply) fn expected_facts(
+pub(crate) fn expected_facts(
     spec: &Cluster,
     first: &MemberSpec,
     nodes: Vec<NodeFacts>,
@@ -189,7 +186,7 @@ fn observe_hosts(
 
 impl Bare {
     /// Returns an inventory with these facts.
-    pub(in crate::apply) fn inventory(&self, request: &ApplyRequest) -> Inventory {
+    pub(crate) fn inventory(&self, request: &ApplyRequest) -> Inventory {
         let mut inventory = etcd::inventory(request, &self.external);
         inventory.nodes = Fact::Known(self.facts.clone());
         inventory.new_cluster = Fact::Known(NewCluster {

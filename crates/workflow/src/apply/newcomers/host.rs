@@ -66,7 +66,7 @@ pub(super) fn observe<'a>(
 }
 
 /// Returns the pods that kubeadm on `renderer` would write for a new master.
-pub(in crate::apply) fn render(
+pub(crate) fn render(
     request: &ApplyRequest,
     cluster: &ClusterNodes,
     facts: &NodeFacts,

@@ -1,10 +1,10 @@
 //! Selects the snapshot to drill.
 
+use etcdha_backup::store::{State, StoredSnapshot};
 use etcdha_model::request::{Backup, SnapshotRequest};
 use etcdha_model::{RefusalId, SnapshotLocation, advice};
 
 use crate::Refusal;
-use crate::snapshot::store::{State, StoredSnapshot};
 
 /// Accepts the snapshot that was named at `source`, or the newest one there. If that is damaged, it
 /// does not fall back to an older one, because this is what a drill is meant to reveal.

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::Arc;
 
+use etcdha_backup::inspect::SnapshotReadError;
+use etcdha_backup::source::Source;
 use etcdha_clients::etcd::Connection;
 use etcdha_formats::snapshot::restore::Image;
 use etcdha_formats::snapshot::{
@@ -15,9 +17,6 @@ use etcdha_formats::snapshot::{
 };
 use etcdha_model::Revision;
 use etcdha_model::etcd::ClusterError;
-
-use crate::snapshot::inspect::SnapshotReadError;
-use crate::snapshot::source::Source;
 
 /// Leases with fewer seconds left than this may expire during the drill.
 const LONG_LEASE: i64 = 120;

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use etcdha_backup::source::Source;
 use etcdha_host::{files, scratch_dir, space};
 use etcdha_inventory::restoring::MemberTarget;
 use etcdha_model::PeerUrl;
@@ -14,7 +15,6 @@ use super::{DrillRequest, EtcdProgram, NAME};
 use crate::hosts::files::operator_node;
 use crate::snapshot;
 use crate::snapshot::restore::{ObserveError, RestoreRequest};
-use crate::snapshot::source::Source;
 
 /// Name of the only member.
 const MEMBER: &str = "drill";

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use etcdha_backup::source::Source;
+use etcdha_backup::store::{State, StoredSnapshot};
 use etcdha_formats::datadir::wal::SEGMENT_BYTES;
 use etcdha_formats::snapshot::restore::SnapshotSummary;
 use etcdha_inventory::restoring::ObservedSnapshot;
@@ -14,8 +16,6 @@ use etcdha_steps::RestoreDataDir;
 use super::observe::Observed;
 use super::{DrillRequest, EtcdProgram, SpotKey};
 use crate::Refusal;
-use crate::snapshot::source::Source;
-use crate::snapshot::store::{State, StoredSnapshot};
 
 /// Space for etcd's own writes: pages while it finishes a compaction, the freelist, and its log of
 /// this run.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use etcdha_backup::inspect::SnapshotReadError;
 use etcdha_engine::{Context, Executor, Progress, StepError};
 use etcdha_formats::snapshot::HashKv;
 use etcdha_host::files::FileError;
@@ -17,7 +18,6 @@ use super::plan::DrillPlan;
 use super::server::{BootOptions, Server, ServerError};
 use super::spot::SpotCheck;
 use crate::hosts::files::operator_node;
-use crate::snapshot::inspect::SnapshotReadError;
 
 /// A phase of the drill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

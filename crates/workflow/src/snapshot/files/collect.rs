@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use etcdha_backup::{FILE_PREFIX, HostReader};
 use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_formats::snapshot::saved_files::{
     FilePurpose, MissingFile, Origin, SavedFile, SavedFiles, SavedHost, is_plain_path,
@@ -13,10 +15,11 @@ use etcdha_host::{HostPath, parallel_map, program, stat, transfer};
 use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::backup_files::signer_in;
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::etcd::MemberInfo;
+use etcdha_model::etcd::{MemberInfo, MemberView};
 use etcdha_model::{MemberSpec, ServiceSpec, Sha256, bytes, hex};
 
 use super::host::{etcd_setup, of_master, of_member, pod_of};
+use super::place::has_local_address;
 use crate::Cluster;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::files::operator_node;
@@ -118,13 +121,10 @@ pub fn trust_in_use(sources: &FileSources) -> BTreeMap<String, String> {
     hosts.flat_map(|listed| listed.host.trust()).collect()
 }
 
-/// The beginning of each name in [`files_in_use`] that stands for the contents of a file.
-pub(crate) const FILE_PREFIX: &str = "file ";
-
 /// Returns the digests of the files that a rebuild depends on, and names the keys and revocation
 /// lists in them. When one of these changes, an earlier backup is outdated. They include the digests
 /// of secrets, so they must stay on the host.
-pub(crate) fn files_in_use(sources: &FileSources) -> BTreeMap<String, String> {
+fn files_in_use(sources: &FileSources) -> BTreeMap<String, String> {
     let mut digests = BTreeMap::new();
     for Listed { host, sources } in list(sources, None).into_values() {
         for (file, source) in host.files.iter().zip(&sources) {
@@ -346,4 +346,31 @@ fn of_operator(spec: &Cluster, cluster_file: &Path, peer_ca_key: Option<HostPath
     }
     listed.host.peer_ca_key = peer_ca_key;
     listed
+}
+
+impl FileSources {
+    /// Returns the reader through which a backup gets these files.
+    pub fn reader(self) -> Arc<dyn HostReader> {
+        Arc::new(self)
+    }
+}
+
+impl HostReader for FileSources {
+    fn collect_files(&self, members: &[MemberInfo], recipients: &[Recipient]) -> SavedFiles {
+        collect(self, Some(members), recipients)
+    }
+
+    fn files_in_use(&self) -> BTreeMap<String, String> {
+        files_in_use(self)
+    }
+
+    fn local_member(&self) -> Option<EtcdSetup> {
+        etcd_setup(&operator_node(), &ServiceSpec::default().unit)
+            .ok()
+            .flatten()
+    }
+
+    fn has_address_of(&self, members: &[MemberView]) -> bool {
+        has_local_address(members.iter().flat_map(|member| &member.info.peer_urls))
+    }
 }

@@ -5,13 +5,13 @@
 //! Invariant: earlier files are used only if nothing that is left of the later ones shows another
 //! CA, service account key or minor release of Kubernetes.
 
+use etcdha_backup::source::{Source, SourceRequest};
+use etcdha_backup::store::SnapshotListing;
 use etcdha_formats::snapshot::saved_files::{FilePurpose, SavedFiles, SavedHost};
 use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_model::SnapshotLocation;
 
 use super::open;
-use crate::snapshot::source::{Source, SourceRequest};
-use crate::snapshot::store::SnapshotListing;
 
 /// Opens the last complete files up to the snapshot `source`, if they can stand in for `incomplete`,
 /// which are its own. Returns them with the snapshot that they belong to.

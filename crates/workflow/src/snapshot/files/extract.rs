@@ -1,15 +1,15 @@
 //! Writes a backup into a directory in the clear, for use with other tools.
 
-use etcdha_inventory::backup_files::OpenedFiles;
 use std::io::{self, Seek, Write};
 use std::path::Path;
 
+use etcdha_backup::source::Source;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::staged::StagedFile;
 use etcdha_host::stat;
+use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_model::RefusalId;
 
-use crate::snapshot::source::Source;
 use crate::{ObserveError, Refusal};
 
 /// The name of the plain snapshot in the directory.

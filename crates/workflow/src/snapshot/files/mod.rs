@@ -11,13 +11,11 @@ mod host;
 mod open;
 mod place;
 
-pub(super) use collect::{CarriedFiles, FILE_PREFIX, files_in_use};
+pub(super) use collect::CarriedFiles;
 pub use collect::{FileSources, collect, trust_in_use};
 pub use earlier::{open_earlier, open_last_complete};
 pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
-pub(super) use host::etcd_setup;
 pub(crate) use host::{of_master, signers_of};
 pub use open::open;
-pub(super) use place::has_local_address;
 pub use place::{is_elsewhere, outlives_host};

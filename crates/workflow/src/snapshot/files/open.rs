@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use etcdha_backup::source::{Source, SourceError, SourceRequest, identities};
 use etcdha_clients::s3::S3Client;
 use etcdha_formats::snapshot::packing::decrypt;
 use etcdha_formats::snapshot::saved_files::{FILES_SUFFIX, SavedFiles};
@@ -9,8 +10,6 @@ use etcdha_host::{files, stat};
 use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_model::{Sha256, SnapshotLocation, hex};
 use zeroize::Zeroizing;
-
-use crate::snapshot::source::{Source, SourceError, SourceRequest, identities};
 
 /// Opens the files that belong to a snapshot. Returns `None` if it was saved without them.
 ///

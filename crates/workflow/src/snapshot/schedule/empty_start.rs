@@ -1,12 +1,11 @@
 //! Finds out whether the cluster that a job has just saved has lost its data and started empty.
 
+use etcdha_backup::store::list_snapshots;
 use etcdha_clients::s3::S3Access;
 use etcdha_formats::snapshot::history::{Evidence, Relation, relation};
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_model::SnapshotLocation;
 use jiff::Timestamp;
-
-use crate::snapshot::store::list_snapshots;
 
 /// Returns the last snapshot at `location` from before such a start. `saved` is the new snapshot,
 /// and `previous` is the job's record of its run before.
