@@ -1,11 +1,13 @@
 //! `init` and `apply` make an etcd without Kubernetes on hosts that have neither etcd nor its user.
 
+use etcdha_examples::fields::Kind;
 use etcdha_testbed::{BedConfig, Binaries, EtcdRelease, Host, HostConfig, capture};
 
 use crate::kubernetes::masters::Masters;
 use crate::member_add::run::StepEvent;
 use crate::support::{PROGRAM, json};
 use crate::takeover::fixture::{assert_has, edit, etcdha, shell};
+use crate::three_masters::fields::try_each_field;
 
 const APPLY: &str = "apply --yes --install-etcd etcd";
 const RESTORE: &str = "restore backups/ --identity backup.key --yes";
@@ -381,4 +383,11 @@ fn every_command_that_writes_a_members_files_leaves_them_readable_for_etcd() {
     }
     etcdha(hosts, 0, "member restart --yes");
     hosts.assert_works();
+}
+
+#[test]
+fn a_field_that_is_not_applied_is_refused_by_name_or_has_no_effect() {
+    let hosts = &empty_hosts(&NAMES);
+    etcdha(hosts, 0, APPLY);
+    try_each_field(hosts, Kind::PlainEtcd);
 }

@@ -7,6 +7,7 @@ mod components;
 mod endpoint;
 mod endpoint_guards;
 mod expired;
+pub(crate) mod fields;
 mod first_restart;
 mod frontend;
 mod frontend_load;

@@ -7,6 +7,7 @@
     reason = "a mistake in an example should fail the test"
 )]
 
+pub mod fields;
 mod hosts;
 mod joining;
 mod members;

@@ -105,6 +105,8 @@ pub fn empty_setup(spec: &ClusterSpec, facts: &ClusterNodes) -> NodeSetup {
     };
     let new_hosts = facts.nodes_to_join().into_iter().map(|name| HostToPrepare {
         name,
+        names: Vec::new(),
+        has_name_problems: false,
         ..unprepared_host()
     });
     NodeSetup {

@@ -31,7 +31,7 @@ pub(crate) fn listed(name: &str, is_control_plane: bool) -> ListedNode {
     }
 }
 
-fn bare(member: &MemberSpec) -> NodeFacts {
+pub(crate) fn bare(member: &MemberSpec) -> NodeFacts {
     NodeFacts {
         member: member.clone(),
         listed: None,

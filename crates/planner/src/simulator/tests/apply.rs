@@ -9,9 +9,9 @@ use etcdha_steps::{Action, JoinPart, Step};
 use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_announcement, upgrade_to};
 use crate::commands::apply::order::{self, OrderRequest, Work};
 use crate::commands::apply::stage::Stage;
-use crate::commands::apply::tests::{finished, listed, request, stock};
+use crate::commands::apply::tests::{finished, join, listed, request, stock};
 use crate::commands::release::needs_snapshot;
-use crate::request::AddRequest;
+use crate::request::{AddRequest, RemoveRequest};
 use crate::simulator::Simulator;
 use crate::{Options, Request, commands};
 
@@ -78,6 +78,11 @@ impl Run {
                 Work::Add(add) => {
                     commands::plan(&Request::Add(add), &Options::default(), inventory)
                 }
+                Work::Remove { who, .. } => commands::plan(
+                    &Request::Remove(RemoveRequest::new(&who)),
+                    &Options::default(),
+                    inventory,
+                ),
                 other => panic!("{other:?}"),
             };
             for step in plan.unwrap().steps {
@@ -171,6 +176,41 @@ fn after_a_kill_at_any_step_the_next_run_finishes_and_the_last_has_nothing_to_do
                 assert!(steps > 30);
                 break;
             }
+        }
+    }
+}
+
+#[test]
+fn a_reinstalled_master_is_replaced_wherever_a_run_is_killed() {
+    let mut facts = stock();
+    for node in &mut facts.nodes {
+        if node.member.name != name(2) {
+            join(node, "10.0.0.11:6443", !node.member.is_worker());
+        }
+    }
+    facts.nodes[1].listed = Some(listed("m2", true));
+    let mut start = cluster(facts, &[(1, true), (2, false), (3, true)]);
+    let lost = start.host_mut(&name(2)).unwrap();
+    (lost.setup, lost.process, lost.start_file) = (Fact::Absent, Fact::Absent, Fact::Absent);
+    for steps in 0.. {
+        let mut killed = Run::new(start.clone(), steps);
+        let is_last = killed.finishes();
+        let mut next = Run::new(killed.simulator.inventory, usize::MAX);
+        assert!(next.finishes());
+        let end = next.simulator.inventory;
+        let view = end.etcd.known().unwrap();
+        assert_eq!(view.voters().filter(|voter| voter.is_healthy()).count(), 3);
+        assert_eq!(view.members.len(), 3);
+        assert!(
+            end.nodes
+                .known()
+                .unwrap()
+                .masters()
+                .all(|master| master.is_marked() && master.has_apiserver())
+        );
+        assert!(Run::new(end, 0).finishes(), "after {steps} steps");
+        if is_last {
+            break;
         }
     }
 }

@@ -6,8 +6,10 @@
 mod apply;
 pub(crate) mod certificates;
 pub(crate) mod clusters;
+mod creation;
 mod disagreement;
 mod failures;
+mod fields;
 mod hazards;
 mod lost_files;
 mod master_files;

@@ -10,7 +10,7 @@
 
 mod edit;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::{ComponentSettings, ConfiguredComponent};

@@ -24,6 +24,12 @@ fn stock() -> Inventory {
     let mut inventory = inventory(&spec, view(&[(1, true), (2, true), (3, true)]), POD);
     add_apiservers(&mut inventory, 3);
     inventory.nodes = Fact::Known(finished());
+    inventory.node_setup.components = Fact::Known(stock_settings(&spec));
+    inventory
+}
+
+/// Returns the components of a file's masters as kubeadm has made them.
+pub(crate) fn stock_settings(spec: &ClusterSpec) -> ComponentSettings {
     let mut settings = ComponentSettings::default();
     for (component, manifest) in Component::ALL.into_iter().zip(MANIFESTS) {
         let pod = ComponentPod::parse(component, manifest.as_bytes()).unwrap();
@@ -46,8 +52,7 @@ fn stock() -> Inventory {
                 defaults: Some(pod.clone()),
             }));
     }
-    inventory.node_setup.components = Fact::Known(settings);
-    inventory
+    settings
 }
 
 fn flags(flags: &[(&str, &str)]) -> ComponentSpec {

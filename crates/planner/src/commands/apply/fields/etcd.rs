@@ -370,7 +370,8 @@ fn name(spec: &ClusterSpec, member: &Member<'_>) -> Option<Difference> {
     }
     let difference = own_field(spec, member, "name", |_| found.collect())?;
     Some(difference.or_else(format!(
-        "to keep this name in the file, add etcdName: {listed}"
+        "to keep this name in the file, set members[{}].etcdName to {listed}",
+        declared.name
     )))
 }
 

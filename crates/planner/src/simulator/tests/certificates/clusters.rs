@@ -48,7 +48,7 @@ pub(crate) fn key() -> PrivateKey {
     PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap()
 }
 
-fn ca(common_name: &str, start: Timestamp, lifetime: i64) -> Ca {
+pub(crate) fn ca(common_name: &str, start: Timestamp, lifetime: i64) -> Ca {
     let mut request = CaRequest::from_template(&templates().ca).unwrap();
     request.subject = subject(common_name);
     request.ca.expiry = days(lifetime);
