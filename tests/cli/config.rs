@@ -95,7 +95,7 @@ fn an_error_is_shown_with_its_location() {
     error: etcdha.yaml:9:1: unknown key "legacy" in the cluster file
         9 | legacy: daily
           | ^^^^^^
-    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, backup, ssh
+    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, controllerManager, scheduler, frontend, backup, ssh
     --- stderr
     "#);
     insta::assert_snapshot!(sandbox.run("config check -o json").all(), @r#"
@@ -122,7 +122,7 @@ fn an_error_is_shown_with_its_location() {
           "line": 9,
           "column": 1,
           "message": "unknown key \"legacy\" in the cluster file",
-          "expected": "apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, backup, ssh",
+          "expected": "apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, controllerManager, scheduler, frontend, backup, ssh",
           "fix": null
         }
       ]
@@ -142,7 +142,7 @@ fn an_error_is_shown_with_its_location() {
     error: etcdha.yaml:9:1: unknown key "legacy" in the cluster file
         9 | legacy: daily
           | ^^^^^^
-    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, backup, ssh
+    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, controllerManager, scheduler, frontend, backup, ssh
     "#);
 }
 

@@ -166,11 +166,11 @@ fn joins_by_itself(masters: &Masters, name: &str) {
     let after = |flag| printed[printed.iter().position(|it| *it == flag).unwrap() + 1];
     let (token, hash) = (after("--token"), after("--discovery-token-ca-cert-hash"));
     let master = format!("{}:6443", m1.address());
+    fs::copy(binary(), worker.path("/root/etcdha")).unwrap();
     let join = |token: &str, hash: &str| {
         let script = format!(
-            "{} node join {master} --token {token} --discovery-token-ca-cert-hash {hash} --yes 2>&1; \
-             echo exit $?",
-            binary()
+            "/root/etcdha node join {master} --token {token} --discovery-token-ca-cert-hash {hash} --yes 2>&1; \
+             echo exit $?"
         );
         worker.check(&["sh", "-c", &script]).unwrap().stdout
     };

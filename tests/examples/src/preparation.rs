@@ -69,7 +69,7 @@ pub fn unprepared_host() -> HostToPrepare {
 pub fn empty_setup(spec: &ClusterSpec, facts: &ClusterNodes) -> NodeSetup {
     let front_end = |node: &NodeFacts| FrontEndHost {
         name: node.member.name.clone(),
-        root: None,
+        root: Some(format!("{}:/", node.member.name).into()),
         files: [(
             "/etc/hosts".into(),
             FoundFile {

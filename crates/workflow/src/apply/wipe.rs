@@ -17,8 +17,8 @@ use etcdha_steps::{FileExpectation, KUBELET_CONF, Supervisor};
 
 use super::ApplyRequest;
 use crate::certs::last_copies::last_copies;
+use crate::collect::pods::read_component;
 use crate::frontend::{install, proxy};
-use crate::hosts::components::read_pod;
 use crate::hosts::files::removal;
 use crate::hosts::installed::locate_member;
 use crate::hosts::kubelet;
@@ -105,7 +105,7 @@ fn node(
     usual_certificates_dir: &Path,
 ) -> Result<NodeToWipe, ObserveError> {
     let node = spec.node(member);
-    let apiserver = read_pod(&node, Component::Apiserver).ok();
+    let apiserver = read_component(&node, Component::Apiserver).ok();
     let mounted = apiserver.and_then(|(pod, _)| pod.certificates_dir());
     // A worker's only certificate has a fixed place. With cfssl's names, the usual one is etcd's.
     let fallback = if member.is_worker() || spec.pki.layout == PkiLayout::Cfssl {

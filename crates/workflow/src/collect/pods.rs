@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use etcdha_planner::commands::apply::masters::{pod_of, text_of};
 use etcdha_engine::{is_lost, logged_by_pod};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, pod_log};
@@ -15,6 +16,8 @@ use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_steps::KUBELET_CONF;
 
+use crate::ObserveError;
+use crate::hosts::components;
 use crate::hosts::kubelet::KUBELET_CERTIFICATE;
 use crate::hosts::pod_files::lacking_files;
 
@@ -185,6 +188,15 @@ fn process(node: &Node, component: Component) -> Result<Process, FileError> {
     } else {
         Process::RunsAsService
     })
+}
+
+/// Reads a component's pod, and returns it with the text of its manifest.
+pub(crate) fn read_component(
+    node: &Node,
+    component: Component,
+) -> Result<(ComponentPod, String), ObserveError> {
+    let found = components::observe(node, component)?;
+    Ok((pod_of(&found)?, text_of(&found)))
 }
 
 #[cfg(test)]

@@ -5,11 +5,9 @@ use std::path::Path;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_inventory::node_setup::ComponentFacts;
-use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
-use etcdha_planner::commands::apply::masters::{pod_of, text_of};
+use etcdha_manifest::kubeadm::component::{Component, flag_values};
 
 use super::services::read_file;
-use crate::ObserveError;
 
 /// Reads a component's manifest, and the flags of its processes.
 pub(crate) fn observe(node: &Node, component: Component) -> Result<ComponentFacts, FileError> {
@@ -23,13 +21,4 @@ pub(crate) fn observe(node: &Node, component: Component) -> Result<ComponentFact
         manifest: read_file(node, Path::new(&component.manifest()))?,
         running: running.collect(),
     })
-}
-
-/// Reads a component's pod, and returns it with the text of its manifest.
-pub(crate) fn read_pod(
-    node: &Node,
-    component: Component,
-) -> Result<(ComponentPod, String), ObserveError> {
-    let found = observe(node, component)?;
-    Ok((pod_of(&found)?, text_of(&found)))
 }

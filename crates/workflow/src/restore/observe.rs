@@ -32,8 +32,8 @@ use jiff::Timestamp;
 use super::{RebuildRun, first_master, nodes};
 use crate::apply::create::etcd;
 use crate::apply::{ApplyRequest, check_hosts};
+use crate::collect::pods::read_component;
 use crate::collect::{observe_kubernetes, rebuilding};
-use crate::hosts::components::read_pod;
 use crate::snapshot::restore;
 use crate::snapshot::schedule::find_installed;
 use crate::{Cluster, ObserveError};
@@ -166,7 +166,7 @@ async fn read_kept_masters(
     let spec = &apply.spec;
     for master in spec.control_planes().filter(|_| request.lost.keeps_masters) {
         let node = spec.node(master);
-        let (pod, text) = read_pod(&node, Component::Apiserver)?;
+        let (pod, text) = read_component(&node, Component::Apiserver)?;
         let kept = rebuilding::kept_master(spec, &node, pod, text, apply.access.timeout).await?;
         facts.kept_masters.insert(master.name.clone(), kept);
     }

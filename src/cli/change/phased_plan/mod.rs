@@ -174,8 +174,13 @@ fn phase_table() -> Table {
 pub(in crate::cli) fn idle_sentence(postponed: &[String]) -> &'static str {
     if postponed.is_empty() {
         "Nothing to do."
-    } else {
+    } else if postponed
+        .iter()
+        .all(|what| what.contains("postpones the restart"))
+    {
         "Only restarts are left to do. To do them, run it without --no-restart."
+    } else {
+        "Nothing was changed. The warnings say what still differs from the cluster file."
     }
 }
 

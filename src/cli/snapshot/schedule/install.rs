@@ -268,6 +268,7 @@ impl InstallArgs {
             // On by default since 1.25. An unknown release is assumed to be a maintained one.
             has_time_zone: release.is_none_or(|release| release.at_least(25)),
             is_continuous: self.continuous,
+            is_only_printed: self.prints(),
             is_declared: false,
         })
     }

@@ -241,7 +241,7 @@ fn invalid_yaml_is_reported_with_its_position() {
     Error 1:1: the cluster file: a list where a map is expected
         1 | - a
           | ^^^
-    expected: apiVersion: …, kind: …, name: …, topology: …, etcd: …, members: …, pki: …, kubernetes: …, kubeadm: …, addons: …, networking: …, apiserver: …, frontend: …, backup: …, ssh: …
+    expected: apiVersion: …, kind: …, name: …, topology: …, etcd: …, members: …, pki: …, kubernetes: …, kubeadm: …, addons: …, networking: …, apiserver: …, controllerManager: …, scheduler: …, frontend: …, backup: …, ssh: …
     Error 1:1: etcd.version is missing
     expected: version: 3.5.24
     ");

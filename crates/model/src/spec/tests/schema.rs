@@ -19,6 +19,7 @@ fn the_schema_knows_every_key_with_a_description() {
             "networking" => &schema["$defs"]["NetworkingSpec"]["properties"],
             "kubeadm" => &schema["$defs"]["KubeadmSpec"]["properties"],
             "apiserver" => &schema["$defs"]["ApiserverSpec"]["properties"],
+            "controllerManager" | "scheduler" => &schema["$defs"]["ComponentSpec"]["properties"],
             "frontend" => &schema["$defs"]["FrontendSpec"]["properties"],
             "frontend.proxy" => &schema["$defs"]["ProxySpec"]["properties"],
             "backup" => &schema["$defs"]["BackupSpec"]["properties"],

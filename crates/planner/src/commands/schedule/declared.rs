@@ -70,6 +70,7 @@ impl ScheduleRequest {
             metrics_listen: METRICS_LISTEN,
             has_time_zone: true,
             is_continuous: backup.continuous,
+            is_only_printed: false,
             is_declared: true,
         })
     }

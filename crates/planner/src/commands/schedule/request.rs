@@ -47,6 +47,8 @@ pub struct ScheduleRequest {
     pub has_time_zone: bool,
     /// True to also save every write between two snapshots. Only units can do that.
     pub is_continuous: bool,
+    /// True if the files are printed instead of installed, so that their directory need not exist.
+    pub is_only_printed: bool,
     /// True if it is the one that `backup:` declares.
     pub is_declared: bool,
 }

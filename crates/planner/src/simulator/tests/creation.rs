@@ -2,6 +2,7 @@
 //! the numbers of their masters, workers and external members.
 
 use std::fmt::Write;
+use std::path::Path;
 
 use etcdha_examples::empty_setup;
 use etcdha_inventory::nodes::{BareHosts, EtcdHost, NewCluster};
@@ -13,7 +14,6 @@ use jiff::Timestamp;
 
 use crate::commands::apply::tests::{bare, request, stock};
 use crate::commands::apply::{create, creation, first_master};
-use crate::commands::frontend::files::config_path;
 use crate::commands::issue::tests::issuance;
 use crate::simulator::predict;
 
@@ -117,8 +117,9 @@ fn check(step: &Step, inventory: &Inventory) {
                     .any(|host| could_found_a_cluster(host, external.len()))
             );
             let front_end = &inventory.node_setup.front_ends.known().unwrap().hosts[0];
+            let names = String::from_utf8_lossy(&front_end.files[Path::new("/etc/hosts")].bytes);
             assert!(
-                init.part == InitPart::Ca || front_end.files.contains_key(&config_path()),
+                init.part == InitPart::Ca || names.contains("api.prod.internal"),
                 "kubeadm could not reach the endpoint"
             );
         }

@@ -221,9 +221,6 @@ impl Cluster {
             host.existing = JOB_FILES.map(PathBuf::from).into();
             host.apiserver_tls = Some(["/ca", "/cert", "/key"].map(PathBuf::from));
         }
-        for host in &mut setup.front_ends.known_mut().unwrap().hosts {
-            host.root = Some(format!("{}:/", host.name).into());
-        }
         if !nodes.nodes.is_empty() {
             setup.components = Fact::Known(stock_settings(&spec));
             add_apiservers(&mut inventory, nodes.nodes.len() as u64);
@@ -348,6 +345,8 @@ fn try_case(case: &Case, kind: Kind) -> Result<(), String> {
             (Err(why), _) if is_deleted && case.is_named_in(why) => Ok(()),
             (Ok(1..), Expected::Applied) | (Ok(0), Expected::NoEffect) => Ok(()),
             (Ok(0), _) if is_deleted => Ok(()),
+            // The front end's file in cluster-info names the networks that the cluster file has.
+            (Ok(1), Expected::Refused) if is_deleted && case.field.ends_with("Subnet") => Ok(()),
             _ => Err(format!("{when}: expected {expected:?}, found {result:?}")),
         }
     };

@@ -16,7 +16,8 @@ use etcdha_planner::commands::apply::masters;
 
 use crate::ObserveError;
 use crate::apply::{ApplyRequest, observe, shared_files};
-use crate::hosts::components::{self, read_pod};
+use crate::collect::pods::read_component;
+use crate::hosts::components;
 use crate::hosts::kubelet;
 
 pub(super) async fn observe(
@@ -43,7 +44,7 @@ pub(super) async fn observe(
     };
     let node = spec.node(&master.member);
     for master in facts.masters().filter(|master| master.has_apiserver()) {
-        let (pod, _) = read_pod(&spec.node(&master.member), Component::Apiserver)?;
+        let (pod, _) = read_component(&spec.node(&master.member), Component::Apiserver)?;
         model.apiservers.push((master.member.name.clone(), pod));
     }
     if !facts.masters().any(NodeFacts::is_joining) {

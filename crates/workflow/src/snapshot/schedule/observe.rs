@@ -171,7 +171,9 @@ fn paths_in(node: &Node, directory: &str) -> Result<Vec<PathBuf>, FileError> {
 /// Reads a host on which the schedule is to be installed.
 fn observe_target(schedule: &ScheduleRequest, node: &Node) -> Result<JobHost, FileError> {
     let directory = &schedule.directory;
-    files::require_dir(node.path(directory))?;
+    if !schedule.is_only_printed {
+        files::require_dir(node.path(directory))?;
+    }
     if schedule.file == JobFile::CronJob
         || directory != Path::new(schedule.file.default_directory())
     {
