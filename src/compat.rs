@@ -74,6 +74,7 @@ pub mod pki {
     }
 
     pub mod inspect {
+        pub use etcdha_pki::Serial as SerialNumber;
         pub use etcdha_pki::inspect::*;
         pub use etcdha_pki::inspect::{
             BlockLocation as Place, IssuerMismatch as Why, ValidityStatus as Lifetime,

@@ -7,8 +7,8 @@ use std::fmt;
 
 use jiff::Timestamp;
 use x509_parser::prelude::{FromDer, X509Certificate};
-use x509_parser::time::ASN1Time;
 
+use super::inspect::timestamp;
 use super::inspect::{self, CertificateFacts};
 use super::key::PrivateKey;
 use super::names::{Name, NameError};
@@ -149,8 +149,8 @@ impl CertificateAuthority {
         Ok(Self {
             intermediates: Vec::from_iter(own.filter(|own| !own.is_root())),
             key_id: subject_key_id(&parsed).unwrap_or_else(|| public.key_id().to_vec()),
-            not_before: timestamp(parsed.validity().not_before).map_err(malformed)?,
-            not_after: timestamp(parsed.validity().not_after).map_err(malformed)?,
+            not_before: timestamp(parsed.validity().not_before),
+            not_after: timestamp(parsed.validity().not_after),
             path_len: constraints.value.path_len_constraint,
             signs_crls: usage.is_none_or(|usage| usage.value.crl_sign()),
             der: der.to_owned(),
@@ -218,8 +218,4 @@ fn subject_key_id(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
         ParsedExtension::SubjectKeyIdentifier(id) if !id.0.is_empty() => Some(id.0.to_vec()),
         _ => None,
     })
-}
-
-pub(crate) fn timestamp(time: ASN1Time) -> Result<Timestamp, String> {
-    Timestamp::from_second(time.timestamp()).map_err(|error| error.to_string())
 }

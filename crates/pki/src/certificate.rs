@@ -11,7 +11,7 @@ use rcgen::{
 };
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::authority::timestamp;
+use super::inspect::timestamp;
 use super::issue::{IssueError, IssueNote, Issued};
 use super::key::PrivateKey;
 use super::names::Name;
@@ -135,8 +135,8 @@ impl Content<'_> {
                 "its serial number differs",
             ),
             (
-                timestamp(validity.not_before) == Ok(self.not_before)
-                    && timestamp(validity.not_after) == Ok(self.not_after),
+                timestamp(validity.not_before) == self.not_before
+                    && timestamp(validity.not_after) == self.not_after,
                 "its validity differs",
             ),
             (

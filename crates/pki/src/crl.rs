@@ -13,12 +13,10 @@ use rcgen::{
     CertificateParams, CertificateRevocationListParams, Issuer, KeyIdMethod, RevokedCertParams,
     SerialNumber,
 };
-use x509_parser::extensions::ParsedExtension;
-use x509_parser::prelude::{CertificateRevocationList, FromDer};
-use x509_parser::revocation_list::RevokedCertificate;
 
-use super::authority::{CertificateAuthority, timestamp};
+use super::authority::CertificateAuthority;
 use super::certificate::date;
+use super::inspect::CrlFacts;
 use super::key::KeyError;
 use super::pem::{PemError, pem_blocks, pem_encode};
 use super::serial::{Serial, SerialError};
@@ -213,8 +211,7 @@ pub struct RevocationList {
 impl RevocationList {
     /// Returns true if a file has a whole list, PEM or DER, whoever has signed it.
     pub fn is_whole(file: &[u8]) -> bool {
-        let is_list =
-            |der: &[u8]| x509_parser::parse_x509_crl(der).is_ok_and(|(rest, _)| rest.is_empty());
+        let is_list = |der: &[u8]| CrlFacts::from_der(der).is_ok();
         is_list(file)
             || pem_blocks(file).is_ok_and(|blocks| blocks.iter().any(|it| is_list(&it.contents)))
     }
@@ -236,11 +233,10 @@ impl RevocationList {
     fn from_der(bytes: &[u8], authority: &CertificateAuthority) -> Result<Self, CrlError> {
         let malformed = |reason: String| CrlError::Malformed { reason };
         let signed = Signed::from_der(bytes).map_err(|error| malformed(error.to_string()))?;
-        let (_, list) = CertificateRevocationList::from_der(bytes)
-            .map_err(|error| malformed(error.to_string()))?;
-        if list.tbs_cert_list.issuer.as_raw() != authority.subject().as_der() {
+        let list = CrlFacts::from_der(bytes).map_err(|error| malformed(error.to_string()))?;
+        if list.issuer.der != authority.subject().as_der() {
             return Err(CrlError::OtherIssuer {
-                found: list.issuer().to_string(),
+                found: list.issuer.text,
                 expected: authority.subject().to_string(),
             });
         }
@@ -249,14 +245,25 @@ impl RevocationList {
                 subject: authority.subject().to_string(),
             });
         }
-        let entries: Result<_, _> = list.iter_revoked_certificates().map(entry).collect();
-        let next_update = list.next_update().map(timestamp).transpose();
+        if let Some(oid) = list.other_extension {
+            return Err(CrlError::Extension { oid });
+        }
+        let number = list.number.map_or(Ok(0), |number| number.decimal().parse());
+        let entries = list.revoked.into_iter().map(|entry| {
+            Ok(Revocation {
+                serial: entry.serial.writable()?,
+                date: entry.revoked_at,
+                reason: entry.reason_code.and_then(RevocationReason::from_code),
+                invalid_since: entry.invalid_since,
+            })
+        });
         Ok(Self {
-            der: bytes.to_owned(),
-            number: number(&list)?,
-            this_update: timestamp(list.last_update()).map_err(malformed)?,
-            next_update: next_update.map_err(malformed)?,
-            entries: entries?,
+            der: list.der,
+            number: number
+                .map_err(|_| malformed("its number has more than 16 bytes".to_owned()))?,
+            this_update: list.this_update,
+            next_update: list.next_update,
+            entries: entries.collect::<Result<_, CrlError>>()?,
         })
     }
 
@@ -294,56 +301,6 @@ impl RevocationList {
     pub fn contains(&self, serial: &Serial) -> bool {
         self.entries.iter().any(|entry| &entry.serial == serial)
     }
-}
-
-/// Returns the CRL number. Rejects extensions that would be lost when the list is extended.
-fn number(list: &CertificateRevocationList<'_>) -> Result<u128, CrlError> {
-    let mut number = 0;
-    for extension in list.extensions() {
-        match extension.parsed_extension() {
-            ParsedExtension::CRLNumber(found) => {
-                let bytes = found.to_bytes_be();
-                let mut padded = [0; 16];
-                let start = padded.len().checked_sub(bytes.len());
-                let start = start.ok_or_else(|| CrlError::Malformed {
-                    reason: "its number has more than 16 bytes".to_owned(),
-                })?;
-                padded[start..].copy_from_slice(&bytes);
-                number = u128::from_be_bytes(padded);
-            }
-            ParsedExtension::AuthorityKeyIdentifier(_) => {}
-            _ => {
-                return Err(CrlError::Extension {
-                    oid: extension.oid.to_id_string(),
-                });
-            }
-        }
-    }
-    Ok(number)
-}
-
-fn entry(revoked: &RevokedCertificate<'_>) -> Result<Revocation, CrlError> {
-    let malformed = |reason: String| CrlError::Malformed { reason };
-    let mut entry = Revocation {
-        serial: Serial::from_bytes(revoked.raw_serial())?,
-        date: timestamp(revoked.revocation_date).map_err(malformed)?,
-        reason: None,
-        invalid_since: None,
-    };
-    for extension in revoked.extensions() {
-        match extension.parsed_extension() {
-            ParsedExtension::ReasonCode(code) => entry.reason = RevocationReason::from_code(code.0),
-            ParsedExtension::InvalidityDate(since) => {
-                entry.invalid_since = Some(timestamp(*since).map_err(malformed)?);
-            }
-            _ => {
-                return Err(CrlError::Extension {
-                    oid: extension.oid.to_id_string(),
-                });
-            }
-        }
-    }
-    Ok(entry)
 }
 
 /// Creates the next CRL: all entries of `before`, followed by the new ones in `revoked`. It is

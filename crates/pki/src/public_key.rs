@@ -311,11 +311,16 @@ pub(crate) fn algorithm_name(oid: &[u64]) -> String {
 pub(crate) fn modulus_bits(key: &[u8]) -> Result<u32, DerError> {
     let mut fields = der::single(key, der::SEQUENCE)?.inner();
     let modulus = fields.expect(der::INTEGER)?.contents;
-    let zeros = modulus.iter().take_while(|&&byte| byte == 0).count();
-    let digits = &modulus[zeros..];
-    let first = digits.first().ok_or(DerError::Value)?;
-    let bits = digits.len() * 8 - first.leading_zeros() as usize;
-    u32::try_from(bits).map_err(|_| DerError::Value)
+    let bits = u32::try_from(integer_bits(modulus)).ok();
+    bits.filter(|bits| *bits > 0).ok_or(DerError::Value)
+}
+
+/// The number of bits of a big-endian unsigned integer.
+pub(crate) fn integer_bits(bytes: &[u8]) -> usize {
+    let significant = bytes.iter().position(|&byte| byte != 0);
+    significant.map_or(0, |at| {
+        (bytes.len() - at) * 8 - bytes[at].leading_zeros() as usize
+    })
 }
 
 fn verification(

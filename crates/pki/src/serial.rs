@@ -1,20 +1,29 @@
 //! The serial number of a certificate.
 //!
-//! Invariant: a serial is a positive integer of at most 20 bytes (RFC 5280 section 4.1.2.2) without
-//! leading zeros, so that equal numbers are equal values.
+//! Any integer can be read, because certificates of other tools may have a negative or a very long one.
+//! Those that etcdha writes are positive and have at most 20 bytes (RFC 5280 section 4.1.2.2).
+//!
+//! Invariant: two encodings of the same number are equal, regardless of leading zeros.
 
 use std::fmt;
 use std::str::FromStr;
 
 use aws_lc_rs::rand;
 use etcdha_model::hex;
+use serde::ser::SerializeStruct;
+use serde::{Serialize, Serializer};
+use x509_parser::num_bigint::{BigInt, Sign};
 
 /// Longest serial number that RFC 5280 allows, in bytes.
 const MAX_BYTES: usize = 20;
 
 /// A certificate's serial number; displays in lower-case hex, as `openssl x509 -serial` reads it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Serial(Vec<u8>);
+pub struct Serial {
+    number: BigInt,
+    /// The absolute value, big-endian.
+    bytes: Vec<u8>,
+}
 
 /// An error parsing or generating a serial number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,28 +50,64 @@ impl Serial {
         Self::from_bytes(&bytes)
     }
 
-    /// Takes the contents of a DER INTEGER.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, SerialError> {
-        let zeros = bytes.iter().take_while(|&&byte| byte == 0).count();
-        let digits = &bytes[zeros..];
-        let negative = zeros == 0 && digits.first().is_some_and(|&byte| byte >= 0x80);
-        if digits.is_empty() || digits.len() > MAX_BYTES || negative {
-            return Err(SerialError::Malformed {
-                found: hex(bytes.get(..40).unwrap_or(bytes)),
-            });
-        }
-        Ok(Self(digits.to_owned()))
+    fn of(number: BigInt) -> Self {
+        let (_, bytes) = number.to_bytes_be();
+        Self { number, bytes }
     }
 
-    /// The number, big-endian, without leading zeros.
+    /// Reads the contents of a DER INTEGER.
+    pub fn new(bytes: &[u8]) -> Self {
+        Self::of(BigInt::from_signed_bytes_be(bytes))
+    }
+
+    /// Reads a big-endian number without a sign.
+    pub(crate) fn from_unsigned(bytes: &[u8]) -> Self {
+        Self::of(BigInt::from_bytes_be(Sign::Plus, bytes))
+    }
+
+    /// Reads the contents of a DER INTEGER that etcdha may write.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, SerialError> {
+        Self::new(bytes).writable()
+    }
+
+    /// Returns the number if RFC 5280 allows it.
+    pub(crate) fn writable(self) -> Result<Self, SerialError> {
+        if self.number.sign() == Sign::Plus && self.as_bytes().len() <= MAX_BYTES {
+            return Ok(self);
+        }
+        let found = self.to_string().chars().take(80).collect();
+        Err(SerialError::Malformed { found })
+    }
+
+    /// Returns the absolute value, big-endian and without leading zeros.
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.bytes
+    }
+
+    /// Returns true for a number below zero.
+    pub fn is_negative(&self) -> bool {
+        self.number.sign() == Sign::Minus
+    }
+
+    /// Returns the number in decimal, as cfssl prints it.
+    pub fn decimal(&self) -> String {
+        self.number.to_string()
     }
 }
 
 impl fmt::Display for Serial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&hex(&self.0))
+        let sign = if self.is_negative() { "-" } else { "" };
+        f.pad(&format!("{sign}{}", hex(&self.bytes)))
+    }
+}
+
+impl Serialize for Serial {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut out = serializer.serialize_struct("SerialNumber", 2)?;
+        out.serialize_field("hex", &self.to_string())?;
+        out.serialize_field("decimal", &self.decimal())?;
+        out.end()
     }
 }
 
@@ -123,6 +168,22 @@ mod tests {
         assert!("f".repeat(40).parse::<Serial>().is_ok());
         assert!(Serial::from_bytes(&[0x80]).is_err());
         assert!(Serial::from_bytes(&[0, 0x80]).is_ok());
+    }
+
+    #[test]
+    fn hex_and_decimal_are_the_number() {
+        for (bytes, hex, decimal) in [
+            (&[0x00][..], "00", "0"),
+            (&[0x7f], "7f", "127"),
+            (&[0x00, 0xff], "ff", "255"),
+            (&[0x01, 0x00, 0x00], "010000", "65536"),
+            (&[0xff], "-01", "-1"),
+        ] {
+            let serial = Serial::new(bytes);
+            assert_eq!(serial.to_string(), hex);
+            assert_eq!(serial.decimal(), decimal);
+        }
+        assert_eq!(Serial::new(&[0, 0, 5]), Serial::new(&[5]));
     }
 
     proptest! {

@@ -3,10 +3,10 @@
 use std::fmt::Display;
 
 use etcdha_model::counted;
+use etcdha_pki::Serial;
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{
-    CertificateFacts, CrlFacts, ExtensionFacts, Item, Material, RequestFacts, SerialNumber,
-    ValidityStatus,
+    CertificateFacts, CrlFacts, ExtensionFacts, Item, Material, RequestFacts, ValidityStatus,
 };
 use jiff::Timestamp;
 
@@ -130,7 +130,7 @@ fn request(page: &mut Page, facts: &RequestFacts) {
 
 fn crl(page: &mut Page, facts: &CrlFacts, now: Timestamp) {
     field(page, "issuer", &facts.issuer.text);
-    let number = facts.number.as_ref().map(SerialNumber::decimal);
+    let number = facts.number.as_ref().map(Serial::decimal);
     field(page, "number", list(&number, ""));
     field(page, "made", facts.this_update);
     let next = list(facts.next_update, "");

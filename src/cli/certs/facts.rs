@@ -1,8 +1,9 @@
 //! Converts the results of `pki::inspect` to their JSON forms.
 
+use etcdha_pki::Serial;
 use etcdha_pki::inspect::{
     CertificateFacts, CrlFacts, ExtensionFacts, Item, Material, NameConstraints, PrivateKeyFacts,
-    PublicKeyFacts, RequestFacts, SerialNumber, Subtree,
+    PublicKeyFacts, RequestFacts, Subtree,
 };
 use jiff::Timestamp;
 
@@ -118,7 +119,7 @@ fn crl(facts: &CrlFacts) -> v1::RevocationList {
     });
     v1::RevocationList {
         issuer: facts.issuer.text.clone(),
-        number: facts.number.as_ref().map(SerialNumber::decimal),
+        number: facts.number.as_ref().map(Serial::decimal),
         this_update: facts.this_update,
         next_update: facts.next_update,
         signature_algorithm: facts.signature.algorithm.to_string(),

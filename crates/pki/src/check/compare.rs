@@ -11,7 +11,8 @@ use super::finding::{FileLocation, Findings};
 use super::pairs::{LocatedCert, Node};
 use super::rule::Rule;
 use super::tree::{CheckRequest, PairUse};
-use crate::inspect::{CertificateFacts, SerialNumber};
+use crate::Serial;
+use crate::inspect::CertificateFacts;
 
 /// Maximum number of earlier certificates with the same key that a new one is compared with. Those
 /// with different uses come first, and thousands of equal ones must not take quadratic time.
@@ -46,7 +47,7 @@ fn format_location(at: FileLocation<'_>) -> String {
 #[derive(Default)]
 struct Seen<'a> {
     certificates: HashSet<&'a [u8]>,
-    serials: HashMap<(&'a SerialNumber, &'a [u8]), &'a LocatedCert<'a>>,
+    serials: HashMap<(&'a Serial, &'a [u8]), &'a LocatedCert<'a>>,
     keys: HashMap<&'a [u8], Vec<&'a LocatedCert<'a>>>,
     dialled: HashMap<&'a [u8], Vec<&'a LocatedCert<'a>>>,
 }

@@ -8,9 +8,10 @@ use super::names::date;
 use super::pairs::{LocatedCert, Node};
 use super::rule::Rule;
 use super::tree::CheckRequest;
+use crate::Serial;
 use crate::inspect::{
     CertificateFacts, Contents, CrlFacts, CrlFlaw, Curve, ExtensionFacts, Format, KeyFamily,
-    Material, Revocation, SerialNumber, ValidityStatus,
+    Material, Revocation, ValidityStatus,
 };
 use etcdha_model::request::{CertificateRequest, SetupRequest};
 
@@ -65,7 +66,7 @@ struct IndexedCrl<'a> {
     crl: &'a CrlFacts,
     /// The encoding of its file.
     format: Format,
-    entries: HashMap<&'a SerialNumber, &'a Revocation>,
+    entries: HashMap<&'a Serial, &'a Revocation>,
 }
 
 impl<'a> IndexedCrl<'a> {

@@ -14,8 +14,8 @@ use super::der::{self, DerFault};
 use super::extensions::ExtensionFacts;
 use super::name::NameFacts;
 use super::public_key::PublicKeyFacts;
-use super::serial::SerialNumber;
 use super::signature::{SignatureFacts, SignatureFault};
+use crate::Serial;
 
 /// A certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -24,7 +24,7 @@ pub struct CertificateFacts {
     pub subject: NameFacts,
     pub issuer: NameFacts,
     /// The serial number.
-    pub serial: SerialNumber,
+    pub serial: Serial,
     /// Version, 1 to 3. Only version 3 has extensions.
     pub version: u32,
     /// First instant at which it is valid.
@@ -95,7 +95,7 @@ impl CertificateFacts {
         let own_key = || !matches!(signature.verify(&public_key), Err(SignatureFault::Invalid));
         Ok(Self {
             self_signed: subject.der == issuer.der && own_key(),
-            serial: SerialNumber::new(parsed.raw_serial()),
+            serial: Serial::new(parsed.raw_serial()),
             version: parsed.version().0.saturating_add(1),
             not_before: der::timestamp(parsed.validity().not_before),
             not_after: der::timestamp(parsed.validity().not_after),

@@ -18,8 +18,8 @@ use super::der::{self, DerFault};
 use super::extensions::{ExtensionFacts, ExtensionFault};
 use super::name::NameFacts;
 use super::read::{Format, read};
-use super::serial::SerialNumber;
 use super::signature::SignatureFacts;
+use crate::Serial;
 
 /// A certificate revocation list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -28,7 +28,7 @@ pub struct CrlFacts {
     /// Who signed it.
     pub issuer: NameFacts,
     /// Its number, which grows with every issue.
-    pub number: Option<SerialNumber>,
+    pub number: Option<Serial>,
     /// When it was made.
     pub this_update: Timestamp,
     /// When the next one is due.
@@ -42,6 +42,9 @@ pub struct CrlFacts {
     /// True if it has no version field, as openssl writes it without a number or extensions.
     #[serde(skip)]
     pub is_version_1: bool,
+    /// The OID of an extension, of the list or of an entry, that these facts leave out.
+    #[serde(skip)]
+    pub other_extension: Option<String>,
     /// The list, byte for byte.
     #[serde(skip)]
     pub der: Vec<u8>,
@@ -52,11 +55,16 @@ pub struct CrlFacts {
 #[serde(rename_all = "camelCase")]
 pub struct Revocation {
     /// The certificate's serial number.
-    pub serial: SerialNumber,
+    pub serial: Serial,
     /// When it was revoked.
     pub revoked_at: Timestamp,
     /// The reason, if the list gives one.
     pub reason: Option<&'static str>,
+    #[serde(skip)]
+    pub reason_code: Option<u8>,
+    /// Since when the certificate must not be trusted, if the list says that.
+    #[serde(skip)]
+    pub invalid_since: Option<Timestamp>,
 }
 
 impl CrlFacts {
@@ -72,7 +80,7 @@ impl CrlFacts {
             let ParsedExtension::CRLNumber(number) = extension.parsed_extension() else {
                 return None;
             };
-            Some(SerialNumber::from_unsigned(&number.to_bytes_be()))
+            Some(Serial::from_unsigned(&number.to_bytes_be()))
         });
         let revoked = parsed.iter_revoked_certificates().map(revocation);
         Ok(Self {
@@ -88,12 +96,13 @@ impl CrlFacts {
             authority_key_id: extensions.authority_key_id,
             revoked: revoked.collect::<Result<_, _>>()?,
             is_version_1: list.version.is_none_or(|version| version.0 == 0),
+            other_extension: other_extension(&parsed),
             der: bytes.to_vec(),
         })
     }
 
     /// The entry that revokes this serial number. etcd compares serial numbers only, not issuers.
-    pub fn revocation_of(&self, serial: &SerialNumber) -> Option<&Revocation> {
+    pub fn revocation_of(&self, serial: &Serial) -> Option<&Revocation> {
         self.revoked.iter().find(|entry| &entry.serial == serial)
     }
 
@@ -167,6 +176,22 @@ impl fmt::Display for CrlFlaw {
     }
 }
 
+fn other_extension(list: &CertificateRevocationList<'_>) -> Option<String> {
+    use ParsedExtension::{AuthorityKeyIdentifier, CRLNumber, InvalidityDate, ReasonCode};
+    let of_list = list.extensions().iter().find(|it| {
+        !matches!(
+            it.parsed_extension(),
+            CRLNumber(_) | AuthorityKeyIdentifier(_)
+        )
+    });
+    let mut of_entries = list
+        .iter_revoked_certificates()
+        .flat_map(RevokedCertificate::extensions);
+    let of_entry =
+        of_entries.find(|it| !matches!(it.parsed_extension(), ReasonCode(_) | InvalidityDate(_)));
+    Some(of_list.or(of_entry)?.oid.to_id_string())
+}
+
 fn revocation(entry: &RevokedCertificate<'_>) -> Result<Revocation, ExtensionFault> {
     let broken = |extension: &&_| {
         let extension: &x509_parser::extensions::X509Extension<'_> = extension;
@@ -177,9 +202,13 @@ fn revocation(entry: &RevokedCertificate<'_>) -> Result<Revocation, ExtensionFau
         return Err(ExtensionFault::Unreadable { oid });
     }
     Ok(Revocation {
-        serial: SerialNumber::new(entry.raw_serial()),
+        serial: Serial::new(entry.raw_serial()),
         revoked_at: der::timestamp(entry.revocation_date),
         reason: entry.reason_code().map(|(_, code)| reason(code)),
+        reason_code: entry.reason_code().map(|(_, code)| code.0),
+        invalid_since: entry
+            .invalidity_date()
+            .map(|(_, time)| der::timestamp(time)),
     })
 }
 

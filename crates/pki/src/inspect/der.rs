@@ -85,7 +85,7 @@ pub(super) fn unreadable(error: &nom::Err<X509Error>) -> DerFault {
 
 /// Converts a time, clamping it to the range of `Timestamp`. RFC 5280 encodes "never" as the end of
 /// year 9999, which is some hours past that range.
-pub(super) fn timestamp(time: ASN1Time) -> Timestamp {
+pub(crate) fn timestamp(time: ASN1Time) -> Timestamp {
     let range = Timestamp::MIN.as_second()..=Timestamp::MAX.as_second();
     let seconds = time.timestamp().clamp(*range.start(), *range.end());
     Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)

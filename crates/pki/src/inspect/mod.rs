@@ -15,7 +15,6 @@ mod public_key;
 mod read;
 mod relation;
 mod request;
-mod serial;
 mod shape;
 mod signature;
 
@@ -27,6 +26,7 @@ pub use certificate::{CertificateFacts, ValidityStatus};
 pub use constraints::{NameConstraints, Subtree, broken_constraint};
 pub use crl::{CrlFacts, CrlFlaw, Revocation};
 pub use der::DerFault;
+pub(crate) use der::timestamp;
 pub use extensions::{
     ANY_USAGE, AlternativeNames, BasicConstraints, CERT_SIGN, CLIENT_AUTH, CRL_SIGN,
     DIGITAL_SIGNATURE, ExtensionFacts, ExtensionFault, SERVER_AUTH,
@@ -41,7 +41,6 @@ pub use read::{
 };
 pub use relation::{IssuerMismatch, chain_to, crl_signed_by, key_matches, other_key_id, signed_by};
 pub use request::RequestFacts;
-pub use serial::SerialNumber;
 pub use signature::{Hash, SignatureAlgorithm, SignatureFacts, SignatureFault};
 
 pub use crate::pem::{BlockLocation, DamagedBlock, PemFault, StrayText};

@@ -12,9 +12,10 @@ use aws_lc_rs::signature::{
 use etcdha_model::RemoteKey;
 use serde::Serialize;
 
-use super::public_key::{Curve, KeyFamily, PublicKeyFacts, integer_bits};
+use super::public_key::{Curve, KeyFamily, PublicKeyFacts};
 use super::shape::{Shape, fields};
 use crate::der::{self, Tlv};
+use crate::public_key::integer_bits;
 
 /// The encoding of a private key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -155,13 +156,13 @@ fn rsa(key: &[u8]) -> Option<PublicKeyFacts> {
 }
 
 /// SEC1: version, private key, `[0]` curve, `[1]` public key. PKCS#8 stores the curve outside.
-fn ec(key: &[u8], outer_curve: Option<String>) -> Option<PublicKeyFacts> {
+fn ec(key: &[u8], outer_curve: Option<Vec<u64>>) -> Option<PublicKeyFacts> {
     let fields = fields(key)?;
     let tagged = |tag: u8| {
         let field = fields.iter().find(|field| field.tag == tag)?;
         field.inner().any().ok()
     };
-    let curve = outer_curve.or_else(|| dotted(&tagged(0xa0)?))?;
+    let curve = outer_curve.or_else(|| arcs(&tagged(0xa0)?))?;
     let curve = Curve::from_oid(&curve);
     let derive = |algorithm| {
         let pair = EcdsaKeyPair::from_private_key_der(algorithm, key).ok()?;
@@ -190,7 +191,7 @@ fn pkcs8(key: &[u8]) -> Option<PublicKeyFacts> {
         return None;
     };
     let oids = fields(algorithm.raw)?;
-    let oid = |at: usize| dotted(oids.get(at)?);
+    let oid = |at: usize| arcs(oids.get(at)?);
     let curve = oid(1);
     let family = KeyFamily::from_oids(&oid(0)?, curve.as_deref());
     match family {
@@ -207,7 +208,8 @@ fn pkcs8(key: &[u8]) -> Option<PublicKeyFacts> {
     }
 }
 
-fn dotted(oid: &Tlv<'_>) -> Option<String> {
-    let arcs = (oid.tag == der::OID).then(|| der::oid_arcs(oid.contents));
-    Some(der::dotted(&arcs?.ok()?))
+fn arcs(oid: &Tlv<'_>) -> Option<Vec<u64>> {
+    (oid.tag == der::OID)
+        .then(|| der::oid_arcs(oid.contents))?
+        .ok()
 }

@@ -12,6 +12,10 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::der::{self, DerFault};
 use super::shape::Shape;
+use crate::der::oid_arcs;
+use crate::public_key::{
+    EC_PUBLIC_KEY, ED25519, P256, P384, P521, RSA, algorithm_name, integer_bits,
+};
 
 /// The family of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -46,14 +50,16 @@ pub enum Curve {
 }
 
 impl Curve {
-    pub(super) fn from_oid(oid: &str) -> Self {
+    pub(super) fn from_oid(oid: &[u64]) -> Self {
         match oid {
-            "1.2.840.10045.3.1.7" => Self::P256,
-            "1.3.132.0.34" => Self::P384,
-            "1.3.132.0.35" => Self::P521,
-            "1.3.132.0.33" => Self::Other("P-224".to_owned()),
-            "1.3.132.0.10" => Self::Other("secp256k1".to_owned()),
-            other => Self::Other(other.to_owned()),
+            P256 => Self::P256,
+            P384 => Self::P384,
+            P521 => Self::P521,
+            other => Self::Other(
+                algorithm_name(other)
+                    .trim_start_matches("ECDSA ")
+                    .to_owned(),
+            ),
         }
     }
 
@@ -79,17 +85,14 @@ impl fmt::Display for Curve {
 }
 
 impl KeyFamily {
-    /// Names the algorithm of a dotted OID, as in SubjectPublicKeyInfo and PKCS#8.
-    pub(super) fn from_oids(algorithm: &str, curve: Option<&str>) -> Self {
-        match algorithm {
-            "1.2.840.113549.1.1.1" => Self::Rsa,
-            "1.2.840.10045.2.1" => Self::Ecdsa(Curve::from_oid(curve.unwrap_or("no named curve"))),
-            "1.3.101.112" => Self::Ed25519,
-            "1.3.101.113" => Self::Other("Ed448".to_owned()),
-            "1.3.101.110" => Self::Other("X25519".to_owned()),
-            "1.2.840.10040.4.1" => Self::Other("DSA".to_owned()),
-            "1.2.840.113549.1.1.10" => Self::Other("RSA-PSS".to_owned()),
-            other => Self::Other(other.to_owned()),
+    /// Names the algorithm of an OID, as in SubjectPublicKeyInfo and PKCS#8.
+    pub(super) fn from_oids(algorithm: &[u64], curve: Option<&[u64]>) -> Self {
+        match (algorithm, curve) {
+            (RSA, _) => Self::Rsa,
+            (EC_PUBLIC_KEY, Some(curve)) => Self::Ecdsa(Curve::from_oid(curve)),
+            (EC_PUBLIC_KEY, None) => Self::Ecdsa(Curve::Other("no named curve".to_owned())),
+            (ED25519, _) => Self::Ed25519,
+            (other, _) => Self::Other(algorithm_name(other)),
         }
     }
 
@@ -146,8 +149,10 @@ impl PublicKeyFacts {
             .parameters()
             .and_then(|any| any.as_oid().ok());
         let algorithm = KeyFamily::from_oids(
-            &spki.algorithm.algorithm.to_id_string(),
-            curve.map(|oid| oid.to_id_string()).as_deref(),
+            &oid_arcs(spki.algorithm.algorithm.as_bytes()).unwrap_or_default(),
+            curve
+                .and_then(|oid| oid_arcs(oid.as_bytes()).ok())
+                .as_deref(),
         );
         let bits = match (&algorithm, spki.parsed()) {
             (KeyFamily::Rsa, Ok(PublicKey::RSA(rsa))) => Some(integer_bits(rsa.modulus)),
@@ -192,14 +197,6 @@ impl fmt::Display for PublicKeyFacts {
             (family, _) => family.fmt(f),
         }
     }
-}
-
-/// The number of bits of a big-endian unsigned integer.
-pub(super) fn integer_bits(bytes: &[u8]) -> usize {
-    let significant = bytes.iter().position(|&byte| byte != 0);
-    significant.map_or(0, |at| {
-        (bytes.len() - at) * 8 - bytes[at].leading_zeros() as usize
-    })
 }
 
 #[cfg(test)]
