@@ -40,7 +40,8 @@ pub use etcd_address::{
 pub use etcd_flags::{files_in_flag, knows as is_etcd_flag, names_a_file};
 pub use etcd_pod::{
     ATTEMPT_ANNOTATION, ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts,
-    RenderError, UrlForms, attempt_of, check_release, holds_etcd_pod, render,
+    RenderError, UrlForms, attempt_of, check_release, holds_etcd_pod, is_default_flag,
+    is_derived_flag, render,
 };
 pub use etcd_service::{EtcdService, EtcdSettings, settings_of_process};
 pub use systemd::{UnitConfig, UnitError, UnitFiles, is_unit_of, render_unit};

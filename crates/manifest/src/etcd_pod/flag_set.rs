@@ -16,6 +16,53 @@ const PROGRESS_INTERVAL: &str = "5s";
 /// kubeadm's feature gates, from etcd 3.6 on.
 pub(crate) const DEFAULT_GATES: &str = "InitialCorruptCheck=true";
 
+/// The flag for that interval, and its name before etcd 3.6.
+const PROGRESS_FLAGS: [&str; 2] = [
+    "watch-progress-notify-interval",
+    "experimental-watch-progress-notify-interval",
+];
+
+/// What enables the initial check for corruption before etcd 3.6.
+const CORRUPT_CHECK_FLAG: &str = "experimental-initial-corrupt-check";
+
+/// The flags that come from other fields of the cluster file than `extraArgs`, or from the members.
+const DERIVED: [&str; 20] = [
+    "advertise-client-urls",
+    "cert-file",
+    "client-cert-auth",
+    "data-dir",
+    "initial-advertise-peer-urls",
+    "initial-cluster",
+    "initial-cluster-state",
+    "initial-cluster-token",
+    "key-file",
+    "listen-client-urls",
+    "listen-metrics-urls",
+    "listen-peer-urls",
+    "name",
+    "peer-cert-file",
+    "peer-client-cert-auth",
+    "peer-key-file",
+    "peer-trusted-ca-file",
+    "quota-backend-bytes",
+    "snapshot-count",
+    "trusted-ca-file",
+];
+
+/// Returns true if a rendered member gets this flag from other fields than `extraArgs`.
+pub fn is_derived_flag(name: &str) -> bool {
+    DERIVED.contains(&name)
+}
+
+/// Returns true if a rendered member of some release has this flag without being asked for it.
+pub fn is_default_flag(name: &str, value: &str) -> bool {
+    match name {
+        "feature-gates" => value == DEFAULT_GATES,
+        CORRUPT_CHECK_FLAG => value == "true",
+        _ => PROGRESS_FLAGS.contains(&name) && value == PROGRESS_INTERVAL,
+    }
+}
+
 /// Name and value of every flag, sorted by name; a repeated name keeps its order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FlagSet(Vec<(String, String)>);
@@ -32,6 +79,12 @@ impl FlagSet {
         flags.extend(cluster_flags(config));
         flags.extend(path_flags(config));
         flags.extend(release_flags(config));
+        // `discover` relies on these two functions to recognize what it may leave out of the cluster file.
+        debug_assert!(
+            flags
+                .iter()
+                .all(|(name, value)| is_derived_flag(name) || is_default_flag(name, value))
+        );
         let mut flags: Vec<(String, String)> = flags
             .into_iter()
             .filter(|(name, value)| {
@@ -62,14 +115,10 @@ impl FlagSet {
         let mut flags = Vec::new();
         if knows("feature-gates") {
             flags.push(("feature-gates", DEFAULT_GATES.into()));
-        } else if knows("experimental-initial-corrupt-check") {
-            flags.push(("experimental-initial-corrupt-check", "true".into()));
+        } else if knows(CORRUPT_CHECK_FLAG) {
+            flags.push((CORRUPT_CHECK_FLAG, "true".into()));
         }
-        let progress = [
-            "watch-progress-notify-interval",
-            "experimental-watch-progress-notify-interval",
-        ];
-        if let Some(name) = progress.into_iter().find(|name| knows(name)) {
+        if let Some(name) = PROGRESS_FLAGS.into_iter().find(|name| knows(name)) {
             flags.push((name, PROGRESS_INTERVAL.into()));
         }
         flags

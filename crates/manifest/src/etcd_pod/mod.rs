@@ -14,7 +14,7 @@ mod tests;
 pub use config::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, RenderError, UrlForms,
 };
-pub use flag_set::check_release;
 pub(super) use flag_set::{DEFAULT_GATES, FlagSet, loopback};
+pub use flag_set::{check_release, is_default_flag, is_derived_flag};
 pub(super) use render::ADVERTISE_ANNOTATION;
 pub use render::{ATTEMPT_ANNOTATION, attempt_of, holds_etcd_pod, render};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use etcdha_host::probe::resolve;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{Container, StaticPod};
-use etcdha_manifest::{is_etcd_flag, names_a_file};
+use etcdha_manifest::{is_default_flag, is_derived_flag, is_etcd_flag, names_a_file};
 use etcdha_model::request::{SetupRequest, WorkflowRequest};
 use etcdha_model::{EtcdUrl, EtcdVersion, ExtraArg, Host, NodeName, Scheme, tagged_release};
 
@@ -16,40 +16,6 @@ use super::identity::{
 use super::overrides::Overrides;
 use super::storage::{data_dir, host_path};
 use super::urls;
-
-/// Flags that have their own field in the cluster file, or are derived from it.
-const DERIVED: [&str; 22] = [
-    "advertise-client-urls",
-    "cert-file",
-    "client-cert-auth",
-    "data-dir",
-    "force-new-cluster",
-    "initial-advertise-peer-urls",
-    "initial-cluster",
-    "initial-cluster-state",
-    "initial-cluster-token",
-    "key-file",
-    "listen-client-urls",
-    "listen-metrics-urls",
-    "listen-peer-urls",
-    "name",
-    "peer-cert-file",
-    "peer-client-cert-auth",
-    "peer-key-file",
-    "peer-trusted-ca-file",
-    "quota-backend-bytes",
-    "snapshot-count",
-    "trusted-ca-file",
-    "wal-dir",
-];
-
-/// Flags that etcdha sets by default, as kubeadm does, so the cluster file can omit them.
-const DEFAULT_FLAGS: [(&str, &str); 4] = [
-    ("experimental-initial-corrupt-check", "true"),
-    ("experimental-watch-progress-notify-interval", "5s"),
-    ("feature-gates", "InitialCorruptCheck=true"),
-    ("watch-progress-notify-interval", "5s"),
-];
 
 /// A member as its manifest describes it.
 #[derive(Clone, Debug)]
@@ -333,7 +299,9 @@ fn extra_args(
             extra.extend(urls::metrics_arg(flags, notes));
             continue;
         }
-        if DERIVED.contains(&name) && !urls::listens_everywhere(flags, name) {
+        // No new member may get the first, and the notes about storage report the second.
+        let is_left_out = ["force-new-cluster", "wal-dir"].contains(&name);
+        if is_left_out || is_derived_flag(name) && !urls::listens_everywhere(flags, name) {
             continue;
         }
         let Some(value) = &flag.value else {
@@ -342,8 +310,7 @@ fn extra_args(
             ));
             continue;
         };
-        let is_default = DEFAULT_FLAGS.contains(&(name, value.as_str()));
-        if !is_default {
+        if !is_default_flag(name, value) {
             extra.push(ExtraArg {
                 name: name.to_owned(),
                 value: if names_a_file(name) {
