@@ -1,5 +1,6 @@
 //! Collects certificates, CA keys, clocks and processes, from files and ssh alone.
 
+use etcdha_planner::loss::data::{is_removed, latest_membership};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -89,8 +90,40 @@ pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<CertificateUs
                 .insert((member.name.clone(), name), program);
         }
     }
+    leave_out_former_members(&mut observed, spec)?;
     load_authorities(&mut observed, spec, &reachable, passphrase)?;
     Ok(observed)
+}
+
+/// Leaves out each stopped etcd that the databases show to have been removed, so that it is not started.
+/// The members can't be asked for that while their certificates are expired.
+fn leave_out_former_members(found: &mut CertificateUse, spec: &Cluster) -> Result<(), FileError> {
+    let mut databases = Vec::new();
+    let mut stopped = Vec::new();
+    for ((name, _), program) in &found.programs {
+        let Some((member, setup)) = spec.member(name).zip(program.setup.as_ref()) else {
+            continue;
+        };
+        let node = spec.node(member);
+        if program.processes.is_empty()
+            && let Some((id, _)) = node.log_identity(&setup.log_dir(spec, name))?
+        {
+            stopped.push((name.clone(), id));
+        }
+        databases.push((node, setup.database(spec, name)));
+    }
+    if stopped.is_empty() {
+        return Ok(());
+    }
+    let stored = parallel_map(&databases, |(node, path)| node.stored_cluster(path));
+    let stored = stored.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let membership = latest_membership(stored.iter().flatten());
+    for (name, id) in stopped {
+        if is_removed(membership, id) {
+            found.programs.remove(&(name, ETCD));
+        }
+    }
+    Ok(())
 }
 
 fn load_authorities(
