@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::Args;
 
+use super::PROFILE;
+use super::ratios::Ratios;
 use crate::bed::{Bed, BedConfig};
 use crate::host::HostConfig;
 use crate::kubernetes::{ETCD, KUBEADM_CONFIG, Kubectl, Kubernetes, kubeadm_init};
@@ -69,10 +71,10 @@ type Way = fn(&Hosts) -> Result<Instant>;
 pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
     let cases: [(&str, [Way; 2], f64); 2] = [
         ("bare hosts", [bare_by_kubeadm, bare_by_apply], 0.7),
-        ("one master", [growth_by_hand, growth_by_apply], 1.0),
+        ("one master", [growth_by_hand, growth_by_apply], 0.8),
     ];
     let mut missed = Vec::new();
-    println!("FROM        BY HAND   APPLY     RATIO  LIMIT");
+    println!("FROM        BY HAND   APPLY     RATIO (RANGE)            TARGET");
     for (name, ways, limit) in cases {
         let mut times = [Vec::new(), Vec::new()];
         for _ in 0..options.rounds {
@@ -84,17 +86,15 @@ pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
                 .map(|times| times.last().map_or(0.0, Duration::as_secs_f64));
             println!("  a round  {peer:>5.1} s   {own:>5.1} s");
         }
+        let ratios = Ratios::of(times[1].iter().copied().zip(times[0].iter().copied()));
         let [peer, own] = times.map(|mut times| {
             times.sort_unstable();
             times
                 .get(times.len() / 2)
                 .map_or(0.0, Duration::as_secs_f64)
         });
-        println!(
-            "{name}  {peer:>5.1} s   {own:>5.1} s   {:.2}x  {limit}x",
-            own / peer
-        );
-        missed.extend((own > peer * limit).then_some(name));
+        println!("{name}  {peer:>5.1} s   {own:>5.1} s   {ratios}   {limit}x");
+        missed.extend((ratios.median() > limit).then_some(name));
     }
     ensure!(missed.is_empty(), "too slow from {}", missed.join(" and "));
     Ok(())
@@ -136,6 +136,18 @@ impl Hosts {
 
     pub(super) fn shell_output(&self, script: &str) -> Result<String> {
         Ok(exec::run(self.operator.command("sh").args(["-c", script]))?.stdout)
+    }
+
+    /// Runs `apply`. With `ETCDHA_BENCH_PROFILE`, it also prints how long each step has taken.
+    fn apply(&self) -> Result<()> {
+        if std::env::var_os(PROFILE).is_none() {
+            return self.shell("etcdha apply --yes");
+        }
+        eprintln!(
+            "{}",
+            self.shell_output("etcdha apply --yes -v 2>&1 >/dev/null")?
+        );
+        Ok(())
     }
 
     fn discover(&self) -> Result<()> {
@@ -182,7 +194,7 @@ pub(super) fn bare_by_apply(hosts: &Hosts) -> Result<Instant> {
     );
     hosts.operator.write("etcdha.yaml", &file)?;
     let begin = Instant::now();
-    hosts.shell("etcdha apply --yes")?;
+    hosts.apply()?;
     Ok(begin)
 }
 
@@ -205,6 +217,6 @@ fn growth_by_apply(hosts: &Hosts) -> Result<Instant> {
     kubeadm_init(hosts.bed.host("m1"), "")?.worker(hosts.bed.host("w1"))?;
     let begin = Instant::now();
     hosts.discover()?;
-    hosts.shell("etcdha apply --yes")?;
+    hosts.apply()?;
     Ok(begin)
 }

@@ -10,6 +10,7 @@ mod fixture;
 mod latency;
 mod members;
 mod options;
+mod ratios;
 mod rebuild;
 mod report;
 mod restore;
@@ -25,3 +26,7 @@ pub(crate) use options::Options;
 pub(crate) use rebuild::run as run_rebuild;
 pub(crate) use restore::{RestoreOptions, run as run_restore};
 pub(crate) use run::run;
+
+/// If this variable is set, `apply` and `join` also print the progress of etcdha, which has the time of
+/// each step.
+const PROFILE: &str = "ETCDHA_BENCH_PROFILE";

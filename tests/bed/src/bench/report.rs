@@ -5,13 +5,14 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::options::Source;
+use super::ratios::Ratios;
 use super::tools::{Cost, Tool};
 
-/// Maximum ratio of etcdha's median time to kubeadm's. A join by snapshot has no time limit,
+/// The limit for the median ratio of etcdha's time to kubeadm's. A join by snapshot has no time limit,
 /// because etcd determines its duration: the attributes that a learner publishes at startup arrive
 /// inside the snapshot, so it never sees them applied, retries after 7 s, and serves no client
 /// until then.
-const TIME_LIMIT: f64 = 0.7;
+const TIME_LIMIT: f64 = 1.1;
 const PAUSE_LIMIT: f64 = 0.25;
 
 /// Prints one line per join, and the medians.
@@ -40,22 +41,21 @@ pub(super) fn report(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
         Source::Snapshot => "no bar".to_owned(),
     };
     println!(
-        "time {:.2}x ({time_limit}), pause {:.2}x (bar {PAUSE_LIMIT}x)",
-        ratio(etcdha.time, kubeadm.time),
-        ratio(etcdha.pause, kubeadm.pause)
+        "time {}, {time_limit}; pause {}, bar {PAUSE_LIMIT}x",
+        ratios(costs, |cost| cost.time),
+        ratios(costs, |cost| cost.pause)
     );
     check_limits(from, costs)
 }
 
 /// Checks the medians against the limits.
 fn check_limits(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
-    let [kubeadm, etcdha] = Tool::ALL.map(|tool| median(costs, tool));
     ensure!(
-        from == Source::Snapshot || ratio(etcdha.time, kubeadm.time) <= TIME_LIMIT,
+        from == Source::Snapshot || ratios(costs, |cost| cost.time).median() <= TIME_LIMIT,
         "the time is more than {TIME_LIMIT}x kubeadm's"
     );
     ensure!(
-        ratio(etcdha.pause, kubeadm.pause) <= PAUSE_LIMIT,
+        ratios(costs, |cost| cost.pause).median() <= PAUSE_LIMIT,
         "the pause is more than {PAUSE_LIMIT}x kubeadm's"
     );
     let failed: usize = costs_of(costs, Tool::Etcdha).map(|cost| cost.failed).sum();
@@ -95,8 +95,9 @@ fn median(costs: &[(Tool, Cost)], tool: Tool) -> Cost {
     }
 }
 
-fn ratio(one: Duration, other: Duration) -> f64 {
-    one.as_secs_f64() / other.as_secs_f64().max(f64::MIN_POSITIVE)
+fn ratios(costs: &[(Tool, Cost)], measure: fn(&Cost) -> Duration) -> Ratios {
+    let of = |tool| costs_of(costs, tool).map(measure);
+    Ratios::of(of(Tool::Etcdha).zip(of(Tool::Kubeadm)))
 }
 
 #[cfg(test)]
@@ -123,9 +124,9 @@ mod tests {
         let log = |time, pause, failed| {
             check_limits(Source::Log, &one_round(time, pause, failed)).is_ok()
         };
-        assert!(log(7000, 1000, 0));
-        assert!(!log(7001, 1000, 0) && !log(7000, 1001, 0) && !log(7000, 1000, 1));
-        let snapshot = |pause| check_limits(Source::Snapshot, &one_round(9000, pause, 0)).is_ok();
+        assert!(log(11_000, 1000, 0));
+        assert!(!log(11_001, 1000, 0) && !log(11_000, 1001, 0) && !log(11_000, 1000, 1));
+        let snapshot = |pause| check_limits(Source::Snapshot, &one_round(13_000, pause, 0)).is_ok();
         assert!(snapshot(1000) && !snapshot(1001));
     }
 

@@ -128,6 +128,9 @@ async fn timed(mut command: Command, marker: &str) -> Result<(Duration, Duration
         if line.contains(marker) && (line.ends_with('…') || line.starts_with('[')) {
             begun.get_or_insert_with(Instant::now);
         }
+        if std::env::var_os(super::PROFILE).is_some() {
+            eprintln!("{:6.3} {line}", start.elapsed().as_secs_f64());
+        }
         output += &line;
         output.push('\n');
     }
