@@ -126,7 +126,7 @@ pub async fn plan(
         plan,
         spec,
         first_revision,
-        keeps_data: request.lost.keeps_data,
+        keeps_data: request.lost.keeps_data(),
         course,
     })
 }

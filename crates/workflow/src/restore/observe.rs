@@ -51,7 +51,7 @@ impl RebuildRun {
         let mut facts = Rebuilding::new(read_snapshot(&request, &snapshot)?);
         for member in restored_members(spec)
             .into_iter()
-            .filter(|_| !request.lost.keeps_data)
+            .filter(|_| !request.lost.keeps_data())
         {
             let directory = spec.node(member).backups(&apply.add.backup_dir);
             facts
@@ -164,7 +164,10 @@ async fn read_kept_masters(
     facts: &mut Rebuilding,
 ) -> Result<(), ObserveError> {
     let spec = &apply.spec;
-    for master in spec.control_planes().filter(|_| request.lost.keeps_masters) {
+    for master in spec
+        .control_planes()
+        .filter(|_| request.lost.keeps_masters())
+    {
         let node = spec.node(master);
         let (pod, text) = read_component(&node, Component::Apiserver)?;
         let kept = rebuilding::kept_master(spec, &node, pod, text, apply.access.timeout).await?;
@@ -181,7 +184,7 @@ fn read_etcd_hosts(
     facts: &mut Rebuilding,
 ) -> Result<(), ObserveError> {
     facts.external = etcd::observe(&apply.spec)?;
-    if request.lost.keeps_data {
+    if request.lost.keeps_data() {
         return Ok(());
     }
     etcd::add_preparations(apply, &mut facts.external)?;

@@ -13,7 +13,7 @@ use etcdha_inventory::{Access, EtcdSetup, Fact, HostFacts};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{ClusterId, MemberId, MemberSpec, Role, Topology};
 
-use super::rebuild::{Target, decide, target};
+use super::rebuild::{Lost, Target, decide, target};
 use super::*;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -265,7 +265,7 @@ fn check_backup(inventory: &Inventory, kind: Kind, hosts: [Host; 3]) -> &'static
         assert!(refusal.fix.contains("--files-from"), "{refusal:?}");
     }
     let lost = decide(found, has_masters, true, false).unwrap();
-    if lost.as_ref().is_some_and(|lost| lost.keeps_data) {
+    if lost.as_ref().is_some_and(Lost::keeps_data) {
         return "rebuild the masters";
     }
     // The restore of the data refuses in these two states, and names the flag that gets past that.

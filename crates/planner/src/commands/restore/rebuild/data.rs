@@ -72,10 +72,10 @@ pub(super) fn decide(
         snapshot_sha256: facts.snapshot.sha256.clone(),
         first_revision: 0,
         cluster_id: None,
-        keeps_masters: lost.keeps_masters,
+        keeps_masters: lost.keeps_masters(),
         has_served: false,
     };
-    if lost.keeps_data {
+    if lost.keeps_data() {
         marker.first_revision = kept_revision(request, facts)?;
     } else {
         ensure_clock_is_set(request, inventory.collected_at)?;

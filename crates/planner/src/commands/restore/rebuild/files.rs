@@ -115,7 +115,7 @@ pub struct CaPlace {
 pub fn place_ca(request: &RebuildRequest, named: [CaFile; 2]) -> Option<CaPlace> {
     let RebuildRequest { spec, backup, .. } = request;
     let [cert, key] = named;
-    if backup.etcd_ca().is_none() || (request.lost.keeps_data && key.has_content) {
+    if backup.etcd_ca().is_none() || (request.lost.keeps_data() && key.has_content) {
         return None;
     }
     let operator = backup.saved.host(Origin::Operator);

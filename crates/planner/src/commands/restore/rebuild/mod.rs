@@ -39,7 +39,7 @@ pub use nodes::model_node;
 pub use old_hosts::{ensure_silent, former_ports};
 pub use phase::Phase;
 pub use request::{PathsToExamine, RebuildRequest};
-pub use target::{COMMAND, Lost, Target, decide, target};
+pub use target::{COMMAND, Lost, LostPart, Target, decide, target};
 
 use super::disk::Disk;
 use crate::commands::apply::external_etcd;
@@ -71,10 +71,10 @@ pub fn check_backup(request: &RebuildRequest, inventory: &Inventory) -> Result<(
     if request.has_other_files {
         files::ensure_same_ca(backup, snapshot)?;
     }
-    if !lost.keeps_data {
+    if !lost.keeps_data() {
         data::ensure_fits(spec, snapshot, request.old_master.as_ref())?;
     }
-    if lost.keeps_masters {
+    if lost.keeps_masters() {
         kept_masters::check(request, inventory)?;
     }
     Ok(())
@@ -131,7 +131,7 @@ impl Rebuild {
                 data::plan(request, facts, self.marker.first_revision)?.steps
             }
             Phase::FirstMaster => Vec::from_iter(self.first_master(facts)?),
-            Phase::KeptMasters if request.lost.keeps_masters => {
+            Phase::KeptMasters if request.lost.keeps_masters() => {
                 kept_masters::reconnect(request, inventory)?
             }
             Phase::KubeadmConfig => return Ok(kubeadm_config::plan(request, inventory)),
@@ -156,7 +156,7 @@ impl Rebuild {
             steps.extend(files::of_first_master(first, &request.backup, inventory)?);
         }
         steps.extend(files::of_etcd_ca(request, inventory)?);
-        if !request.lost.keeps_data {
+        if !request.lost.keeps_data() {
             steps.extend(member_files::plan(
                 &request.spec,
                 &request.backup,

@@ -62,7 +62,7 @@ impl RebuildRequest {
     /// # Errors
     /// The backup has no usable master, or that had another topology.
     pub fn adopt_old_master(&mut self) -> Result<Vec<String>, Refusal> {
-        if self.spec.control_planes().next().is_none() || self.lost.keeps_masters {
+        if self.spec.control_planes().next().is_none() || self.lost.keeps_masters() {
             return Ok(Vec::new());
         }
         let old = old_master::read(&self.backup)?;
@@ -122,7 +122,7 @@ impl RebuildRequest {
     /// # Errors
     /// The cluster file can't be edited.
     pub fn add_member_flags(&mut self) -> Result<Vec<String>, Refusal> {
-        if self.lost.keeps_data || self.lost.rebuilt_from().is_some() {
+        if self.lost.keeps_data() || self.lost.rebuilt_from().is_some() {
             return Ok(Vec::new());
         }
         member_files::declare(&mut self.spec, &mut self.cluster_file.text, &self.backup)
@@ -197,10 +197,10 @@ impl RebuildRequest {
             add(&first.name, of_kubelet.map(PathBuf::from).collect());
         }
         // The processes of these masters are needed.
-        for master in spec.control_planes().filter(|_| self.lost.keeps_masters) {
+        for master in spec.control_planes().filter(|_| self.lost.keeps_masters()) {
             add(&master.name, Vec::new());
         }
-        for member in spec.etcd_members().filter(|_| !self.lost.keeps_data) {
+        for member in spec.etcd_members().filter(|_| !self.lost.keeps_data()) {
             let named = member_files::named_files(spec, member).into_keys();
             add(
                 &member.name,

@@ -16,12 +16,31 @@ pub const COMMAND: &str = "restore";
 pub struct Lost {
     /// The decisions of an earlier run, if its data is on the hosts.
     pub marker: Option<RebuildMarker>,
-    /// True if only the masters are lost, and an external etcd has its data.
-    pub keeps_data: bool,
-    /// True if only an external etcd is lost, and the masters are set up.
-    pub keeps_masters: bool,
+    pub part: LostPart,
     /// True if the rebuild's `kubeadm init` has ended on the first master.
     pub has_master: bool,
+}
+
+/// Which hosts of a cluster are bare.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LostPart {
+    /// All masters and all members of etcd are bare.
+    #[default]
+    Everything,
+    /// Only the masters are bare, and an external etcd has its data.
+    Masters,
+    /// Only the hosts of an external etcd are bare, and the masters are set up.
+    ExternalEtcd,
+}
+
+impl LostPart {
+    fn of(keeps_data: bool, keeps_masters: bool) -> Self {
+        match (keeps_data, keeps_masters) {
+            (true, _) => Self::Masters,
+            (false, true) => Self::ExternalEtcd,
+            (false, false) => Self::Everything,
+        }
+    }
 }
 
 /// The state of the hosts that the backup is to go onto.
@@ -35,9 +54,17 @@ pub enum Target {
 }
 
 impl Lost {
+    pub fn keeps_data(&self) -> bool {
+        self.part == LostPart::Masters
+    }
+
+    pub fn keeps_masters(&self) -> bool {
+        self.part == LostPart::ExternalEtcd
+    }
+
     /// Returns true if the members have yet to get the snapshot, or may have got it only in part.
     pub fn needs_snapshot(&self) -> bool {
-        !self.has_master && !self.keeps_data
+        !self.has_master && !self.keeps_data()
     }
 
     /// Returns the snapshot's SHA-256 if an earlier run has brought the cluster back from it.
@@ -77,8 +104,7 @@ pub fn target(inventory: &Inventory, intent: &Intent, sha256: Option<&str>) -> T
     Target::Bare(Lost {
         has_master: !marker.keeps_masters
             && first.is_some_and(|it| it.installation == Installation::Finished),
-        keeps_data: marker.cluster_id.is_none(),
-        keeps_masters: marker.keeps_masters,
+        part: LostPart::of(marker.cluster_id.is_none(), marker.keeps_masters),
         marker: Some(marker.clone()),
     })
 }
@@ -107,8 +133,7 @@ fn without_marker(hosts: &Hosts<'_>) -> Target {
         }
         Some(_) => Target::SetUp,
         None => Target::Bare(Lost {
-            keeps_data,
-            keeps_masters,
+            part: LostPart::of(keeps_data, keeps_masters),
             ..Lost::default()
         }),
     }
@@ -142,7 +167,7 @@ pub fn decide(
     match target {
         Target::Bare(lost) if has_files => Ok(Some(lost)),
         // The restore of the data says how to set the members up by hand.
-        Target::Bare(lost) if (lost.keeps_masters || !has_masters) && !names_hosts => Ok(None),
+        Target::Bare(lost) if (lost.keeps_masters() || !has_masters) && !names_hosts => Ok(None),
         Target::Bare(_) => Err(no_files()),
         Target::Occupied(refusal) if has_files => Err(refusal),
         // Nobody should move data away for a rebuild that this snapshot does not allow.
