@@ -9,7 +9,6 @@ use etcdha_planner::commands::apply::etcd_only::has_yet_to_make_ca;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
 use etcdha_planner::request::{AddRequest, Inputs, RemoveRequest};
-use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::{self, ApplyRequest};
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::maintenance::has_begun_turns;
@@ -18,8 +17,7 @@ use serde::Serialize;
 use super::apiserver::parse_wait;
 use super::args::{ChangeArgs, EtcdArgs};
 use super::change::{
-    Change, Changed, Detail, Scope, StateArgs, ensure_unlocked, events_of_phases, idle_sentence,
-    is_reviewed, run_error,
+    Change, Changed, Scope, StateArgs, checking, ensure_unlocked, idle_sentence, is_reviewed,
 };
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
@@ -164,44 +162,30 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
     // While another run changes the hosts, their state would lead to misleading refusals.
     let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
     ensure_unlocked(&session.run, &scope, args.change)?;
-    let detail = Detail::of(session);
+
     block_on(async {
-        let checking = output.progress("checking the cluster and the hosts");
-        let planned = Box::pin(apply::plan(request)).await;
-        if matches!(planned, Ok(_) | Err(ObserveError::Refused(_))) {
-            checking.done();
-        }
+        let planned = checking(
+            "checking the cluster and the hosts",
+            output,
+            apply::plan(request),
+        )
+        .await;
         let planned = planned.map_err(etcd::observe_error)?;
-        let spec = planned.spec.clone();
-        let mut change = Change {
-            plan: planned.plan.clone(),
-            args: args.change,
-            run: &session.run,
-            scope,
+        let (spec, plan) = (planned.spec.clone(), planned.plan.clone());
+        let change = Change::new(plan.clone(), args.change, &session.run, scope)
+            .shown_by_phase(session)
+            .with_targets(Vec::new());
+        let access = || etcd::access(&args.etcd, Some(&spec));
+        let change = args.snapshot.precede(change, &spec.name, access, output)?;
+        let changed = change.run_phases(output, async |active, events| {
+            planned.apply(active, events).await
+        });
+        let receipt = match changed.await? {
+            Changed::DryRun => return Ok(ExitCode::Done),
+            Changed::Nothing => None,
+            Changed::Applied(finished) => Some(finished.receipt),
         };
-        let saves = args.snapshot.announce(&mut change)?;
-        let receipt = match change.confirm_phases(detail, output)? {
-            Some(Changed::Nothing) if !args.change.dry_run => {
-                change.plan.warnings().for_each(|note| output.warn(note));
-                None
-            }
-            Some(_) => return Ok(ExitCode::Done),
-            None => {
-                if saves {
-                    args.snapshot
-                        .save(&spec.name, &etcd::access(&args.etcd, Some(&spec))?, output)
-                        .await?;
-                }
-                let (active, guard) = change.begin(Some(Vec::new()), output)?;
-                let receipt = active.receipt().to_owned();
-                let events = events_of_phases(output, &change.plan, detail);
-                let results = Box::pin(planned.apply(active, &*events)).await;
-                guard.disarm();
-                results.map_err(|error| run_error(error, &session.run))?;
-                Some(receipt)
-            }
-        };
-        let access = etcd::access(&args.etcd, Some(&spec))?;
+        let access = access()?;
         let (verdict, warnings) = tokio::join!(
             Box::pin(apply::verify(
                 &spec,
@@ -213,13 +197,13 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         );
         let mut verdict = verdict.map_err(|error| etcd::cluster_error(&error))?;
         if !no_restart {
-            verdict.require_restarts_of(&change.plan);
+            verdict.require_restarts_of(&plan);
         }
         let report = ApplyReport {
             first_request: apply::first_request(&spec),
             receipt,
             warnings,
-            postponed: change.plan.postponed,
+            postponed: plan.postponed,
             problems: lines(verdict.problems()),
             control_plane: verdict.control_plane,
             summary: verdict.summary,

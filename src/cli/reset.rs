@@ -1,5 +1,7 @@
 //! `etcdha reset`.
 
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_workflow::ObserveError;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,9 +17,7 @@ use serde::Serialize;
 
 use super::apiserver::parse_wait;
 use super::args::{ChangeArgs, EtcdArgs};
-use super::change::{
-    Change, Changed, Detail, Scope, StateArgs, ensure_unlocked, events_of_phases, run_error,
-};
+use super::change::{Change, Changed, Scope, StateArgs, ensure_unlocked};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::json::v1;
@@ -114,16 +114,14 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
     let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
     ensure_unlocked(&session.run, &scope, args.change)?;
     let name = request.spec.name.clone();
-    let detail = Detail::of(session);
+
     block_on(async {
         let planned = Box::pin(Reset::plan(request, &args.nodes)).await;
         let reset = planned.map_err(etcd::observe_error)?;
-        let mut change = Change {
-            plan: reset.plan.clone(),
-            args: args.change,
-            run: &session.run,
-            scope,
-        };
+        let mut snapshot = None;
+        let mut change = Change::new(reset.plan.clone(), args.change, &session.run, scope)
+            .shown_by_phase(session)
+            .confirmed_by_name(&name);
         // An interrupted reset has saved its snapshot, and may have stopped etcd since.
         let earlier = session
             .run
@@ -131,31 +129,36 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
             .and_then(|it| it.receipt.request.as_ref());
         let is_resumed = earlier.is_some_and(|it| is_same_reset(it, &args.nodes));
         let saves = reset.has_data && !args.no_snapshot && !is_resumed;
-        // The default, ".", would read as ".." at the end of the sentence.
-        let place = std::path::absolute(&args.snapshot)?;
-        let first = || format!("First a snapshot is saved in {}.", place.display());
-        change.plan.notes.extend(saves.then(first));
-        let mut result = v1::ResetResult {
-            result: "unchanged",
-            snapshot: None,
-            receipt: None,
-        };
-        match change.confirm_by_typing(&name, detail, output)? {
-            Some(Changed::Nothing) if !args.change.dry_run => {}
-            Some(_) => return Ok(ExitCode::Done),
-            None => {
-                if saves {
-                    result.snapshot = Some(Box::pin(save(&reset, args, &name, output)).await?);
-                }
-                let (active, guard) = change.begin(None, output)?;
-                (result.result, result.receipt) =
-                    ("applied", Some(active.receipt().display().to_string()));
-                let events = events_of_phases(output, &change.plan, detail);
-                let applied = Box::pin(reset.apply(active, &*events)).await;
-                guard.disarm();
-                applied.map_err(|error| run_error(error, &session.run))?;
-            }
+        if saves {
+            // The default, ".", would read as ".." at the end of the sentence.
+            let place = std::path::absolute(&args.snapshot)?;
+            change
+                .plan
+                .notes
+                .push(format!("First a snapshot is saved in {}.", place.display()));
+            let access = reset.etcd();
+            change = change.prepared_by(async {
+                snapshot = Some(save(access, args, &name, output).await?);
+                Ok(())
+            });
         }
+        let changed = change.run_phases(output, async |active, events| {
+            reset.apply(active, events).await
+        });
+        let receipt = match changed.await? {
+            Changed::DryRun => return Ok(ExitCode::Done),
+            Changed::Nothing => None,
+            Changed::Applied(finished) => Some(finished.receipt.display().to_string()),
+        };
+        let result = v1::ResetResult {
+            result: if receipt.is_some() {
+                "applied"
+            } else {
+                "unchanged"
+            },
+            snapshot,
+            receipt,
+        };
         output.emit(&ResetReport(result))?;
         Ok::<_, CliError>(ExitCode::Done)
     })?
@@ -169,13 +172,13 @@ fn is_same_reset(earlier: &Request, nodes: &[NodeName]) -> bool {
 
 /// Saves the snapshot, and returns where it is.
 async fn save(
-    reset: &Reset,
+    access: Result<ClusterAccess, ObserveError>,
     args: &ResetArgs,
     name: &str,
     output: &Output,
 ) -> Result<String, CliError> {
     let request = SaveRequest::plain(args.snapshot.clone(), name, FileSources::default().reader());
-    let saved = match reset.etcd() {
+    let saved = match access {
         Ok(access) => save_unreported(&request, &access, output).await,
         Err(error) => Err(etcd::observe_error(error)),
     };

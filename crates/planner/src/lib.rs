@@ -13,6 +13,7 @@ pub mod credentials;
 pub mod damage;
 pub mod examine;
 pub mod findings;
+pub mod frontend_files;
 pub mod guards;
 pub mod issuing;
 pub mod kubeadm_config;

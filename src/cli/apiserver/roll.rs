@@ -20,7 +20,7 @@ use etcdha_workflow::request::ApiserverRequest;
 use serde::Serialize;
 
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Scope, StateArgs, checking};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -170,11 +170,13 @@ pub(super) fn roll(
         ..change_request(&spec, &args.state.dir(), args.wait, request)
     };
     block_on(async {
-        let checking = output.progress("checking the apiservers and their etcd");
-        let observed = observe(&request, &access)
-            .await
-            .map_err(etcd::observe_error)?;
-        checking.done();
+        let observed = checking(
+            "checking the apiservers and their etcd",
+            output,
+            observe(&request, &access),
+        )
+        .await;
+        let observed = observed.map_err(etcd::observe_error)?;
         let mut plan = plan(&request.planning(), &observed).map_err(CliError::refusal)?;
         if !plan.is_empty() {
             plan.notes
@@ -245,15 +247,14 @@ async fn apply(
         hosts: request.spec.hosts.clone(),
         ..Context::default()
     };
-    let change = Change {
-        plan: plan.clone(),
-        args: args.change,
-        run: &session.run,
-        scope: Scope::cluster(&request.spec),
-    };
+    let change = Change::new(
+        plan.clone(),
+        args.change,
+        &session.run,
+        Scope::cluster(&request.spec),
+    );
     let report = match change.run(context, output).await? {
         Changed::DryRun => return Ok(ExitCode::Done),
-        Changed::Nothing if args.change.dry_run => return Ok(ExitCode::Done),
         Changed::Nothing => report(request, observed, &plan, None),
         Changed::Applied(applied) => report(request, observed, &plan, Some(&applied)),
     };

@@ -67,28 +67,22 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
     let opened = args.source.open()?;
     session.run.attach(&opened.spec);
     let plan = plan(&opened, args.replace)?;
-    let kept = plan.notes.clone();
-    let change = Change {
+
+    let change = Change::new(
         plan,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::cluster(&opened.spec),
-    };
+        args.change,
+        &session.run,
+        Scope::cluster(&opened.spec),
+    );
     let context = Context {
         nodes: vec![opened.spec.node(&opened.member)],
         hosts: opened.spec.hosts.clone(),
         ..Context::default()
     };
-    let changed = block_on(change.run(context, output))??;
-    if args.change.dry_run {
-        return Ok(ExitCode::Done);
-    }
-    if matches!(changed, Changed::Nothing) {
-        output.note(
-            [&["Nothing to do.".to_owned()], &kept[..]]
-                .concat()
-                .join("\n"),
-        );
+    match block_on(change.run(context, output))?? {
+        Changed::DryRun => return Ok(ExitCode::Done),
+        Changed::Nothing => output.note("Nothing to do."),
+        Changed::Applied(_) => {}
     }
     output.emit(&Installed(describe(
         opened.bundle,

@@ -6,7 +6,7 @@ use clap::Args;
 use etcdha_formats::snapshot::packing::{PackOptions, Recipient};
 use etcdha_model::NodeName;
 use etcdha_model::request::SetupRequest;
-use etcdha_planner::commands::frontend::files::FrontendKind;
+use etcdha_planner::frontend_files::FrontendKind;
 use etcdha_workflow::bundle::{CreateRequest, FrontendOptions, file_name, make, store};
 use serde::Serialize;
 

@@ -11,9 +11,9 @@ use jiff::SignedDuration;
 
 use super::issue::absolute;
 use super::renewal_result::{self, Wording};
+use crate::cli::change::Results;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::maintenance::Results;
 use crate::cli::maintenance::{Maintenance, RollingArgs};
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;

@@ -86,17 +86,14 @@ pub(super) fn run(issue: &Issue, names: &[String], session: &Session, output: &O
         _ => Vec::new(),
     });
     let leaves: Vec<_> = leaves.collect();
-    let change = Change {
+    let change = Change::new(
         plan,
-        args: issue.change,
-        run: &session.run,
-        scope: Scope::cluster(spec).and("certs"),
-    };
-    let changed = if issue.change.dry_run || leaves.iter().any(|leaf| leaf.replace) {
-        block_on(change.run(context, output))??
-    } else {
-        block_on(change.run_without_prompt(context, output))??
-    };
+        issue.change,
+        &session.run,
+        Scope::cluster(spec).and("certs"),
+    );
+    let change = change.asking_only_if(leaves.iter().any(|leaf| leaf.replace));
+    let changed = block_on(change.run(context, output))??;
     if matches!(changed, Changed::DryRun) {
         return Ok(ExitCode::Done);
     }

@@ -229,19 +229,10 @@ pub(super) fn run(args: &CsrArgs, session: &Session, output: &Output) -> Outcome
         hosts: request.spec.hosts.clone(),
         ..Context::default()
     };
-    let change = Change {
-        plan,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::local("certs"),
-    };
+    let change = Change::new(plan, args.change, &session.run, Scope::local("certs"));
     // Signing requests are harmless, so there is no confirmation prompt.
-    let changed = if args.change.dry_run {
-        block_on(change.run(context, output))
-    } else {
-        block_on(change.run_without_prompt(context, output))
-    };
-    if matches!(changed??, Changed::DryRun) || args.change.dry_run {
+    let changed = block_on(change.asking_only_if(false).run(context, output));
+    if matches!(changed??, Changed::DryRun) {
         return Ok(ExitCode::Done);
     }
     let report = CsrReport(observation.pairs);

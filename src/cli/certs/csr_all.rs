@@ -92,17 +92,10 @@ pub(super) fn run(
     let observed = super::authority::observe(spec).map_err(etcd::observe_error)?;
     let (plan, requests) = requests::plan(spec, &observed, nodes).map_err(etcd::observe_error)?;
     let context = spec.context_for(&plan);
-    let change = Change {
-        plan,
-        args,
-        run: &session.run,
-        scope: Scope::local("certs"),
-    };
-    if args.dry_run {
-        block_on(change.run(context, output))??;
-    } else {
-        // Signing requests are harmless, so there is no question.
-        block_on(change.run_without_prompt(context, output))??;
+    let change = Change::new(plan, args, &session.run, Scope::local("certs"));
+    // Signing requests are harmless, so there is no question.
+    block_on(change.asking_only_if(false).run(context, output))??;
+    if !args.dry_run {
         output.emit(&RenewalRequests(requests))?;
     }
     Ok(ExitCode::Done)

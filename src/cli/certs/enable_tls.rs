@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use super::issue::{absolute, observe_error};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs, is_reviewed};
+use crate::cli::change::{Change, Changed, Results, Scope, StateArgs, is_reviewed};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -118,27 +118,34 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
             authority: found.authority,
             ..rolling.spec.context_for(&plan)
         };
-        let change = Change {
+        let change = Change::new(
             plan,
-            args: args.change,
-            run: &session.run,
-            scope: Scope::cluster(&rolling.spec).and("certs"),
+            args.change,
+            &session.run,
+            Scope::cluster(&rolling.spec).and("certs"),
+        );
+        let results = Results {
+            done: if args.close_plain {
+                "The members serve only TLS."
+            } else {
+                "The steps are done."
+            },
+            unneeded: "the members have TLS",
         };
-        match change.run_and_report(context, output).await? {
-            Changed::DryRun => {}
-            Changed::Nothing => output.note("Nothing to do: the members have TLS."),
-            Changed::Applied(_) if args.close_plain => {
-                output.note(format!("Next: {}", Query::Status));
-            }
-            Changed::Applied(_) if !observed.can_serve_both() => output.note(format!(
-                "Next: {}, and then move the clients to https",
-                WorkflowRequest::EnableTls { close_plain: true }
-            )),
-            Changed::Applied(_) => output.note(format!(
-                "Next: move the clients to https, then {}",
-                WorkflowRequest::EnableTls { close_plain: true }
-            )),
+        if let Changed::Applied(_) = change.run_and_report(context, results, output).await? {
+            output.note(next_step(args.close_plain, observed.can_serve_both()));
         }
         Ok(ExitCode::Done)
     })?
+}
+
+fn next_step(is_plain_closed: bool, can_serve_both: bool) -> String {
+    let close = WorkflowRequest::EnableTls { close_plain: true };
+    if is_plain_closed {
+        format!("Next: {}", Query::Status)
+    } else if can_serve_both {
+        format!("Next: move the clients to https, then {close}")
+    } else {
+        format!("Next: {close}, and then move the clients to https")
+    }
 }

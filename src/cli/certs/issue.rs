@@ -306,18 +306,14 @@ async fn apply(
         Action::MakeLeaves(MakeLeaves { leaves }) => leaves.iter().any(|leaf| leaf.replace),
         _ => false,
     });
-    let change = Change {
+    let change = Change::new(
         plan,
-        args: issue.change,
-        run: &session.run,
-        scope: Scope::cluster(&issue.request.spec).and("certs"),
-    };
-    if replaces || issue.change.dry_run {
-        change.run(context, output).await
-    } else {
-        // Only new files are created, so there is no confirmation prompt.
-        change.run_without_prompt(context, output).await
-    }
+        issue.change,
+        &session.run,
+        Scope::cluster(&issue.request.spec).and("certs"),
+    );
+    // Nobody is asked about files that are only added.
+    change.asking_only_if(replaces).run(context, output).await
 }
 
 /// The result for each pair, keyed by node and certificate path, since hosts share the same paths.

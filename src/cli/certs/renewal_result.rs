@@ -3,8 +3,9 @@
 use etcdha_planner::commands::cert_lifetime::renew::Renewed;
 use etcdha_workflow::ObserveError;
 
+use crate::cli::change::Results;
 use crate::cli::error::Outcome;
-use crate::cli::maintenance::{Maintenance, Results};
+use crate::cli::maintenance::Maintenance;
 use crate::cli::output::sanitize;
 use crate::cli::runtime::block_on;
 

@@ -188,13 +188,8 @@ pub(super) fn run(args: &RevokeArgs, session: &Session, output: &Output) -> Outc
         authority: Some(authority),
         ..Context::default()
     };
-    let change = Change {
-        plan,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::local("certs"),
-    };
-    if matches!(block_on(change.run(context, output))??, Changed::DryRun) || args.change.dry_run {
+    let change = Change::new(plan, args.change, &session.run, Scope::local("certs"));
+    if matches!(block_on(change.run(context, output))??, Changed::DryRun) {
         return Ok(ExitCode::Done);
     }
     // Read the list again, so that the report shows what is in the file.

@@ -206,13 +206,8 @@ pub(super) fn run(args: &SignArgs, session: &Session, output: &Output) -> Outcom
         authority: Some(authority),
         ..Context::default()
     };
-    let change = Change {
-        plan,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::local("certs"),
-    };
-    if matches!(block_on(change.run(context, output))??, Changed::DryRun) || args.change.dry_run {
+    let change = Change::new(plan, args.change, &session.run, Scope::local("certs"));
+    if matches!(block_on(change.run(context, output))??, Changed::DryRun) {
         return Ok(ExitCode::Done);
     }
     let report = report(&requests, ca, args.replace)?;

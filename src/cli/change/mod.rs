@@ -9,226 +9,262 @@ mod plan;
 mod result;
 mod state;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
 
 pub(super) use aftermath::still_in_effect;
 pub(super) use error::{insecure_state_error, run_error, ways_out, with_ways_out};
-use etcdha_engine::{Applied, Context};
+use etcdha_engine::{Applied, Context, Events};
 use etcdha_model::request::WorkflowRequest;
 use etcdha_planner::rolling::needs_consent_to_pause;
-use etcdha_steps::Plan;
+use etcdha_steps::{Action, Plan};
+use etcdha_workflow::ObserveError;
 use etcdha_workflow::receipts::store::remove_temp_files;
 pub(super) use etcdha_workflow::run::Scope;
-use etcdha_workflow::run::{ActiveRun, Run};
-pub(super) use events::{StepEvents, events_of_phases};
-use phased_plan::PhasedPlanReport;
-pub(super) use phased_plan::{Detail, idle_sentence};
+use etcdha_workflow::run::{ActiveRun, Run, RunError};
+pub(super) use events::StepEvents;
+use events::events_of_phases;
+pub(super) use phased_plan::idle_sentence;
+use phased_plan::{Detail, PhasedPlanReport};
 pub(super) use plan::PlanReport;
-pub(super) use result::{ChangeResult, nothing_to_do};
+pub(super) use result::{ChangeResult, Results, nothing_to_do};
 pub(super) use state::{StateArgs, backups, receipts};
 
 use super::args::ChangeArgs;
 use super::error::CliError;
-use super::output::{Consent, Output, Report};
+use super::output::Output;
+use super::session::Session;
 
-/// The outcome of running a plan.
-pub(super) enum Changed {
-    /// It was only shown.
+/// How a change has ended.
+pub(super) enum Changed<T = Applied> {
+    /// `--dry-run` has shown the plan, even if it is empty. The command prints no other result.
     DryRun,
     /// There was nothing to do.
     Nothing,
-    /// It was applied.
-    Applied(Applied),
+    Applied(T),
 }
 
-/// A plan with everything that is needed to apply it.
+/// What a change with several phases has returned, and where its receipt is.
+pub(super) struct Finished<T> {
+    pub(super) result: T,
+    pub(super) receipt: PathBuf,
+}
+
+/// How the operator agrees to a change.
+enum Confirmation {
+    YesOrNo,
+    /// The answer must be this name of the cluster.
+    TypedName(String),
+    /// The plan is neither shown nor confirmed, except that `--dry-run` shows it.
+    Unneeded,
+}
+
+type Preparation<'a> = Pin<Box<dyn Future<Output = Result<(), CliError>> + 'a>>;
+
+/// A plan with everything that is needed to show, confirm and apply it.
 pub(super) struct Change<'a> {
-    /// The plan.
     pub(super) plan: Plan,
-    /// `--yes` and `--dry-run`.
-    pub(super) args: ChangeArgs,
-    /// The command that it belongs to.
     pub(super) run: &'a Run,
+    args: ChangeArgs,
     /// What is changed. Two runs with the same scope never interleave on this host.
-    pub(super) scope: Scope,
+    scope: Scope,
+    confirmation: Confirmation,
+    /// This is set if the plan and the progress are grouped by phase.
+    phases: Option<Detail>,
+    /// The members that the request was resolved to, if they are not simply those that it names.
+    targets: Option<Vec<String>>,
+    /// This runs after the confirmation, and before the locks are taken.
+    preparation: Option<Preparation<'a>>,
 }
 
 impl<'a> Change<'a> {
-    /// Shows the plan, asks for confirmation, and applies it.
-    ///
-    /// # Errors
-    /// As [`Output::propose`]; a lock that another run holds; a step that failed.
-    pub(super) async fn run(self, context: Context, output: &Output) -> Result<Changed, CliError> {
-        match self.confirm(output)? {
-            Some(ended) => Ok(ended),
-            None => self.apply(context, output).await,
+    pub(super) fn new(plan: Plan, args: ChangeArgs, run: &'a Run, scope: Scope) -> Self {
+        Self {
+            plan,
+            run,
+            args,
+            scope,
+            confirmation: Confirmation::YesOrNo,
+            phases: None,
+            targets: None,
+            preparation: None,
         }
     }
 
-    /// Shows the plan and asks for confirmation. Returns `None` if it is to be applied.
+    /// Shows one line for each phase, unless the session's flags ask for every step.
+    pub(super) fn shown_by_phase(mut self, session: &Session) -> Self {
+        self.phases = Some(Detail::of(session));
+        self
+    }
+
+    /// Has the operator confirm by typing the cluster's name.
+    pub(super) fn confirmed_by_name(mut self, cluster: &str) -> Self {
+        self.confirmation = Confirmation::TypedName(cluster.to_owned());
+        self
+    }
+
+    /// Applies the plan without a question unless `is_needed`, for commands that may only add files.
+    pub(super) fn asking_only_if(mut self, is_needed: bool) -> Self {
+        if !is_needed {
+            self.confirmation = Confirmation::Unneeded;
+        }
+        self
+    }
+
+    /// Names the members for the receipt: see [`Run::begin`].
+    pub(super) fn with_targets(mut self, targets: Vec<String>) -> Self {
+        self.targets = Some(targets);
+        self
+    }
+
+    /// Does this work, such as saving a snapshot, once the operator has agreed. If it fails, nothing is
+    /// changed.
+    pub(super) fn prepared_by(
+        mut self,
+        work: impl Future<Output = Result<(), CliError>> + 'a,
+    ) -> Self {
+        self.preparation = Some(Box::pin(work));
+        self
+    }
+
+    /// Shows the plan, asks, takes the locks, and lets `apply` carry the plan out. Every command that
+    /// changes something goes through here.
     ///
     /// # Errors
-    /// As [`Output::propose`]; another run is unfinished.
-    pub(super) fn confirm(&self, output: &Output) -> Result<Option<Changed>, CliError> {
-        let report = PlanReport(&self.plan);
-        self.confirm_with(&report, output, || {
-            output.consent(self.args, &self.question())
-        })
-    }
-
-    /// As [`Change::confirm`], for a plan with many phases.
-    pub(super) fn confirm_phases(
-        &self,
-        detail: Detail,
+    /// The operator declines or can't be asked, another run is unfinished or holds a lock, or a step
+    /// fails.
+    pub(super) async fn run_phases<T>(
+        mut self,
         output: &Output,
-    ) -> Result<Option<Changed>, CliError> {
-        let report = PhasedPlanReport::new(&self.plan, detail);
-        self.confirm_with(&report, output, || {
-            output.consent(self.args, &self.question())
-        })
-    }
-
-    /// As [`Change::confirm_phases`], but the answer must be the cluster's name.
-    pub(super) fn confirm_by_typing(
-        &self,
-        name: &str,
-        detail: Detail,
-        output: &Output,
-    ) -> Result<Option<Changed>, CliError> {
-        let report = PhasedPlanReport::new(&self.plan, detail);
-        let question = format!("Type the cluster's name, {name}, to go on:");
-        self.confirm_with(&report, output, || {
-            output.consent_by_typing(self.args, &question, name)
-        })
-    }
-
-    fn question(&self) -> String {
-        let question = match self.plan.steps.len() {
-            1 => "Apply this step".to_owned(),
-            steps => format!("Apply these {steps} steps"),
-        };
-        let replacement = self.plan.replacement.as_ref();
-        if let Some(loss) = replacement.and_then(|it| it.loss.as_ref()) {
-            format!("{question}, which replace the cluster's data, and lose {loss}?")
-        } else if needs_consent_to_pause(&self.plan) {
-            format!("{question}, although the cluster pauses meanwhile?")
-        } else if self
-            .plan
-            .steps
-            .iter()
-            .any(|step| matches!(step.action, etcdha_steps::Action::SwapData(_)))
-        {
-            format!("{question}, which replace the cluster's data?")
-        } else {
-            format!("{question}?")
+        apply: impl AsyncFnOnce(ActiveRun<'a>, &dyn Events) -> Result<T, RunError>,
+    ) -> Result<Changed<Finished<T>>, CliError> {
+        let run = self.run;
+        let explain = |error| run_error(error, run);
+        run.check(&self.scope, &self.plan).map_err(explain)?;
+        if self.args.dry_run {
+            self.show_plan(output)?;
+            return Ok(Changed::DryRun);
         }
-    }
-
-    fn confirm_with(
-        &self,
-        report: &impl Report,
-        output: &Output,
-        ask: impl FnOnce() -> Result<Consent, CliError>,
-    ) -> Result<Option<Changed>, CliError> {
-        self.check()?;
         if self.plan.is_empty() {
-            if self.args.dry_run {
-                output.emit(report)?;
-            } else {
-                remove_temp_files(&self.run.receipts());
-            }
-            return Ok(Some(Changed::Nothing));
-        }
-        ensure_unlocked(self.run, &self.scope, self.args)?;
-        output.show_plan(report, self.args)?;
-        if ask()? == Consent::DryRun {
-            return Ok(Some(Changed::DryRun));
-        }
-        // A blank line separates the plan from the progress output.
-        output.note("");
-        Ok(None)
-    }
-
-    /// Checks that the plan may be applied.
-    ///
-    /// # Errors
-    /// As [`Run::check`].
-    pub(super) fn check(&self) -> Result<(), CliError> {
-        let checked = self.run.check(&self.scope, &self.plan);
-        checked.map_err(|error| run_error(error, self.run))
-    }
-
-    /// Like [`Change::run`], for a command that has no report of its own.
-    ///
-    /// # Errors
-    /// The same as for `run`.
-    pub(super) async fn run_and_report(
-        self,
-        context: Context,
-        output: &Output,
-    ) -> Result<Changed, CliError> {
-        let is_dry = self.args.dry_run;
-        let changed = self.run(context, output).await?;
-        match &changed {
-            Changed::Applied(applied) => {
-                output.emit(&ChangeResult::Applied(&applied.receipt_path))?;
-            }
-            Changed::Nothing if !is_dry => output.emit(&ChangeResult::Unchanged)?,
-            Changed::Nothing | Changed::DryRun => {}
-        }
-        Ok(changed)
-    }
-
-    /// Applies the plan without showing it or asking for confirmation.
-    ///
-    /// # Errors
-    /// A lock that another run holds; a step that failed.
-    pub(super) async fn run_without_prompt(
-        self,
-        context: Context,
-        output: &Output,
-    ) -> Result<Changed, CliError> {
-        self.check()?;
-        if self.plan.is_empty() {
+            remove_temp_files(&run.receipts());
+            self.plan.warnings().for_each(|note| output.warn(note));
             return Ok(Changed::Nothing);
         }
-        self.apply(context, output).await
-    }
-
-    async fn apply(self, context: Context, output: &Output) -> Result<Changed, CliError> {
-        let (mut active, guard) = self.begin(None, output)?;
-        let events = StepEvents::new(output, &self.plan);
-        let outcomes = active.apply(self.plan, Vec::new(), context, &events).await;
+        self.confirm(output)?;
+        if let Some(preparation) = self.preparation.take() {
+            preparation.await?;
+        }
+        let events = match self.phases {
+            Some(detail) => events_of_phases(output, &self.plan, detail),
+            None => Box::new(StepEvents::new(output, &self.plan)),
+        };
+        let active = run.begin(&self.scope, self.plan, self.targets);
+        let active = active.map_err(explain)?;
+        let receipt = active.receipt().to_owned();
+        let guard = InterruptGuard::of_run(run, &receipt, output);
+        let result = Box::pin(apply(active, &*events)).await;
         guard.disarm();
-        Ok(Changed::Applied(Applied {
-            outcomes: outcomes.map_err(|error| run_error(error, self.run))?,
-            receipt_path: active.finish(&events),
+        Ok(Changed::Applied(Finished {
+            result: result.map_err(explain)?,
+            receipt,
         }))
     }
 
-    /// Takes the locks and writes the receipt: see [`Run::begin`].
+    /// Runs a plan whose steps are all known in advance.
     ///
     /// # Errors
-    /// As there.
-    pub(super) fn begin<'o>(
-        &self,
-        targets: Option<Vec<String>>,
-        output: &'o Output,
-    ) -> Result<(ActiveRun<'a>, InterruptGuard<'o>), CliError> {
-        let active = self.run.begin(&self.scope, self.plan.clone(), targets);
-        let active = active.map_err(|error| run_error(error, self.run))?;
-        let flag = state::flag_for(self.run.state());
-        let guard = InterruptGuard {
-            output,
-            receipt: Some(active.receipt().to_owned()),
-            next: format!(
-                "Finish it: {}{flag}\nUndo it: {}{flag}",
-                WorkflowRequest::Resume,
-                WorkflowRequest::Undo
-            ),
-        };
-        Ok((active, guard))
+    /// They are those of [`Change::run_phases`].
+    pub(super) async fn run(self, context: Context, output: &Output) -> Result<Changed, CliError> {
+        let plan = self.plan.clone();
+        let changed = self.run_phases(output, async |mut active, events| {
+            let outcomes = active.apply(plan, Vec::new(), context, events).await?;
+            active.finish(events);
+            Ok(outcomes)
+        });
+        Ok(match changed.await? {
+            Changed::DryRun => Changed::DryRun,
+            Changed::Nothing => Changed::Nothing,
+            Changed::Applied(finished) => Changed::Applied(Applied {
+                outcomes: finished.result,
+                receipt_path: finished.receipt,
+            }),
+        })
     }
+
+    /// Runs the plan and states the result, for a command that has no report of its own.
+    ///
+    /// # Errors
+    /// They are those of [`Change::run_phases`].
+    pub(super) async fn run_and_report(
+        self,
+        context: Context,
+        results: Results<'_>,
+        output: &Output,
+    ) -> Result<Changed, CliError> {
+        let changed = self.run(context, output).await?;
+        results.report(&changed, output)?;
+        Ok(changed)
+    }
+
+    fn show_plan(&self, output: &Output) -> Result<(), CliError> {
+        match self.phases {
+            Some(detail) => output.show_plan(&PhasedPlanReport::new(&self.plan, detail), self.args),
+            None => output.show_plan(&PlanReport(&self.plan), self.args),
+        }
+    }
+
+    /// Shows the plan, and returns if the operator agrees to it.
+    fn confirm(&self, output: &Output) -> Result<(), CliError> {
+        if matches!(self.confirmation, Confirmation::Unneeded) {
+            return Ok(());
+        }
+        ensure_unlocked(self.run, &self.scope, self.args)?;
+        self.show_plan(output)?;
+        if let Confirmation::TypedName(name) = &self.confirmation {
+            let question = format!("Type the cluster's name, {name}, to go on:");
+            output.consent_by_typing(self.args, &question, name)?;
+        } else {
+            output.consent(self.args, &question(&self.plan))?;
+        }
+        // A blank line separates the plan from the progress output.
+        output.note("");
+        Ok(())
+    }
+}
+
+fn question(plan: &Plan) -> String {
+    let question = match plan.steps.len() {
+        1 => "Apply this step".to_owned(),
+        steps => format!("Apply these {steps} steps"),
+    };
+    let mut actions = plan.steps.iter().map(|step| &step.action);
+    if let Some(loss) = plan.replacement.as_ref().and_then(|it| it.loss.as_ref()) {
+        format!("{question}, which replace the cluster's data, and lose {loss}?")
+    } else if needs_consent_to_pause(plan) {
+        format!("{question}, although the cluster pauses meanwhile?")
+    } else if actions.any(|action| matches!(action, Action::SwapData(_))) {
+        format!("{question}, which replace the cluster's data?")
+    } else {
+        format!("{question}?")
+    }
+}
+
+/// Shows `activity` as progress while a command looks at the cluster and plans. A refusal is the result
+/// of a check that has worked, so it ends the line as a plan does.
+///
+/// # Errors
+/// It returns the error of `planning`.
+pub(super) async fn checking<T>(
+    activity: &str,
+    output: &Output,
+    planning: impl Future<Output = Result<T, ObserveError>>,
+) -> Result<T, ObserveError> {
+    let progress = output.progress(activity);
+    let planned = Box::pin(planning).await;
+    if matches!(planned, Ok(_) | Err(ObserveError::Refused(_))) {
+        progress.done();
+    }
+    planned
 }
 
 /// True if the plan is only shown, or if a person at a terminal is asked about it.
@@ -255,7 +291,20 @@ pub(super) struct InterruptGuard<'a> {
     pub(super) next: String,
 }
 
-impl InterruptGuard<'_> {
+impl<'a> InterruptGuard<'a> {
+    fn of_run(run: &Run, receipt: &Path, output: &'a Output) -> Self {
+        let flag = state::flag_for(run.state());
+        Self {
+            output,
+            receipt: Some(receipt.to_owned()),
+            next: format!(
+                "Finish it: {}{flag}\nUndo it: {}{flag}",
+                WorkflowRequest::Resume,
+                WorkflowRequest::Undo
+            ),
+        }
+    }
+
     pub(super) fn disarm(mut self) {
         self.receipt = None;
     }

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use serde::Serialize;
 
+use super::Changed;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report};
+use crate::cli::output::{Output, Page, Report, sanitize};
 
 /// The outcome, with the path of the receipt.
 pub(in crate::cli) enum ChangeResult<'a> {
@@ -46,4 +47,31 @@ pub(in crate::cli) fn nothing_to_do(why: &str, output: &Output) -> Outcome {
     output.note(format!("Nothing to do: {why}."));
     output.emit(&ChangeResult::Unchanged)?;
     Ok(ExitCode::Done)
+}
+
+/// The sentences with which a command ends.
+#[derive(Clone, Copy)]
+pub(in crate::cli) struct Results<'a> {
+    /// What is true when the plan has been applied.
+    pub(in crate::cli) done: &'a str,
+    /// Why a plan has no steps, to follow "Nothing to do:".
+    pub(in crate::cli) unneeded: &'a str,
+}
+
+impl Results<'_> {
+    /// States how a change has ended, and ends the command.
+    pub(in crate::cli) fn report(self, changed: &Changed, output: &Output) -> Outcome {
+        let receipt = match changed {
+            Changed::DryRun => return Ok(ExitCode::Done),
+            Changed::Nothing => return nothing_to_do(self.unneeded, output),
+            Changed::Applied(applied) => &applied.receipt_path,
+        };
+        output.emit(&ChangeResult::Applied(receipt))?;
+        if output.quiet && !output.format.is_machine() {
+            output.raw(&format!("{}\n", sanitize(self.done)))?;
+        }
+        output.note(self.done);
+        output.note(format!("Receipt: {}", receipt.display()));
+        Ok(ExitCode::Done)
+    }
 }

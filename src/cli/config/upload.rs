@@ -7,7 +7,7 @@ use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::kubeadm::update::observe;
 
 use crate::cli::args::{ChangeArgs, KubeconfigArgs, TimeoutArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Results, Scope, StateArgs};
 use crate::cli::cluster_source::{load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -44,26 +44,25 @@ pub(in crate::cli) fn run(args: &UpdateArgs, session: &Session, output: &Output)
     let spec = load_optional(session)?.ok_or_else(no_file)?;
     let kubeconfig = args.kubeconfig.kubeconfig.as_deref();
     let observed = block_on(observe(&spec, kubeconfig, args.timeout.timeout))??;
-    let change = Change {
-        plan: plan(&spec, &observed).map_err(CliError::refusal)?,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::cluster(&spec),
-    };
-    let notes = change.plan.notes.clone();
+    let change = Change::new(
+        plan(&spec, &observed).map_err(CliError::refusal)?,
+        args.change,
+        &session.run,
+        Scope::cluster(&spec),
+    );
+
     let nodes = spec.nodes(spec.all_but_workers()).into_iter();
     let context = Context {
         nodes: nodes.chain([operator_node()]).collect(),
         hosts: spec.hosts.clone(),
         ..Context::default()
     };
-    match block_on(change.run_and_report(context, output))?? {
-        Changed::Nothing if !args.change.dry_run => {
-            notes.iter().for_each(|note| output.warn(note));
-            output.note("Nothing to do.");
-        }
-        Changed::Applied(_) => output.note("kubeadm's configuration agrees with the cluster file.\nNext: kubeadm upgrade diff shows the effect on a node"),
-        Changed::Nothing | Changed::DryRun => {}
+    let results = Results {
+        done: "kubeadm's configuration agrees with the cluster file.",
+        unneeded: "this command would change nothing in kubeadm's configuration",
+    };
+    if let Changed::Applied(_) = block_on(change.run_and_report(context, results, output))?? {
+        output.note("Next: kubeadm upgrade diff shows the effect on a node");
     }
     Ok(ExitCode::Done)
 }

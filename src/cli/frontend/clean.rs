@@ -64,19 +64,14 @@ pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outco
         block_on(ensure_no_controller())?.map_err(CliError::refusal)?;
     }
     let changes = plan.steps.len();
-    let change = Change {
-        plan,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::local("frontend"),
-    };
+    let change = Change::new(plan, args.change, &session.run, Scope::local("frontend"));
     let context = Context {
         nodes: vec![operator_node()],
         ..Context::default()
     };
     match block_on(change.run(context, output))?? {
         Changed::DryRun => Ok(ExitCode::Done),
-        Changed::Nothing if args.change.dry_run => Ok(ExitCode::Done),
+
         Changed::Nothing | Changed::Applied(_) => {
             output.emit(&CleanReport { changes })?;
             Ok(ExitCode::Done)

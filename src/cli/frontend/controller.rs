@@ -11,8 +11,8 @@ use etcdha_balancer::controller::{
 };
 use etcdha_model::Frontend;
 use etcdha_model::request::FrontEndRequest;
-use etcdha_planner::commands::frontend::files::config_path;
 use etcdha_planner::commands::frontend::published::copy_path;
+use etcdha_planner::frontend_files::config_path;
 use etcdha_workflow::frontend::local::{
     declaration_hash, drains_file, follow_masters, load_drains, trust,
 };

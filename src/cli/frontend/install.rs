@@ -6,10 +6,10 @@ use clap::Args;
 use etcdha_engine::Context;
 use etcdha_inventory::node_setup::FrontEndHost;
 use etcdha_model::request::FrontEndRequest;
-use etcdha_planner::commands::frontend::files::FrontendKind;
 use etcdha_planner::commands::frontend::install::{
     InstallRequest, plan, plan_removal, with_own_file,
 };
+use etcdha_planner::frontend_files::FrontendKind;
 use etcdha_workflow::frontend::install::{observe, observe_kernel, observe_kernel_for_removal};
 use etcdha_workflow::frontend::local::{drains_file, load_drains};
 use etcdha_workflow::hosts::identity;
@@ -17,7 +17,7 @@ use etcdha_workflow::hosts::identity;
 use super::frontend_error;
 use super::on_nodes::NodeSelection;
 use crate::cli::args::ChangeArgs;
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Results, Scope, StateArgs};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -34,19 +34,17 @@ use crate::cli::session::Session;
 /// cluster file. Each node keeps its pod or unit unless --as names another; the old one is then
 /// removed after the new one runs.
 ///
-/// Use --as systemd for the first installation. Without it you get a static pod, whose image you
-/// must build and import on each node.
-///
 /// Examples:
-///   $ etcdha frontend install --as systemd --dry-run
-///   $ etcdha frontend install w1 w2 --as systemd
+///   $ etcdha frontend install --dry-run
+///   $ etcdha frontend install w1 w2
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InstallArgs {
-    /// How the front end runs: systemd (recommended), static-pod or privileged-pod [default: what
-    /// the node has, else what the other nodes have, else static-pod]
+    /// How the front end runs: systemd, static-pod or privileged-pod [default: what the node has,
+    /// else what the other nodes have, else systemd; static-pod with --image, or if etcdha can't
+    /// run systemctl on the nodes]
     #[arg(long = "as", alias = "by", env = "ETCDHA_BY", value_name = "KIND", value_parser = kind, help_heading = "Target")]
     by: Option<FrontendKind>,
 
@@ -126,12 +124,12 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
         plan(&request, &nodes, ca(args.ca.as_deref())?.as_deref())
     };
     let plan = plan.map_err(CliError::refusal)?;
-    let change = Change {
+    let change = Change::new(
         plan,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::cluster(&spec).and("frontend"),
-    };
+        args.change,
+        &session.run,
+        Scope::cluster(&spec).and("frontend"),
+    );
     let members = spec.members.iter();
     let members = members.filter(|it| named(&it.name) || !it.is_worker());
     let context = Context {
@@ -139,18 +137,18 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
         hosts: spec.hosts.clone(),
         ..Context::default()
     };
-    let next = if args.remove {
-        "Nothing of the front end is left on these nodes.".to_owned()
-    } else {
-        format!(
-            "The front end is installed.\nNext: {}",
-            FrontEndRequest::Status
-        )
+    let results = Results {
+        done: if args.remove {
+            "Nothing of the front end is left on these nodes."
+        } else {
+            "The front end is installed."
+        },
+        unneeded: "all nodes are as they should be",
     };
-    match block_on(change.run_and_report(context, output))?? {
-        Changed::DryRun => {}
-        Changed::Nothing => output.note("Nothing to do: all nodes are as they should be."),
-        Changed::Applied(_) => output.note(next),
+    if let Changed::Applied(_) = block_on(change.run_and_report(context, results, output))??
+        && !args.remove
+    {
+        output.note(format!("Next: {}", FrontEndRequest::Status));
     }
     Ok(ExitCode::Done)
 }

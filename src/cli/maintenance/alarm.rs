@@ -5,8 +5,9 @@ use etcdha_planner::guards::health::alarm_fix;
 use etcdha_workflow::maintenance::alarm::{observe, plan_disarm};
 use serde::Serialize;
 
-use super::flow::{MaintenanceArgs, Results};
+use super::flow::MaintenanceArgs;
 use crate::cli::args::EtcdArgs;
+use crate::cli::change::Results;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;

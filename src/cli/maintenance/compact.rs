@@ -5,7 +5,8 @@ use etcdha_model::request::Request;
 use etcdha_planner::request::Compaction;
 use etcdha_workflow::maintenance::compact::plan;
 
-use super::flow::{MaintenanceArgs, Results};
+use super::flow::MaintenanceArgs;
+use crate::cli::change::Results;
 use crate::cli::cluster_source;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;

@@ -1,6 +1,6 @@
 //! The flags of maintenance commands, and their way from a cluster file to a result.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -16,12 +16,10 @@ use etcdha_workflow::{Cluster, ObserveError};
 use super::SnapshotFirst;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
-use crate::cli::change::{
-    Change, ChangeResult, Changed, Scope, StateArgs, is_reviewed, nothing_to_do,
-};
+use crate::cli::change::{Change, Changed, Results, Scope, StateArgs, checking, is_reviewed};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::output::{Output, sanitize};
+use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
@@ -51,15 +49,6 @@ pub(in crate::cli) struct RollingArgs {
     pub(in crate::cli) common: MaintenanceArgs,
     #[command(flatten)]
     kubernetes: KubeconfigArgs,
-}
-
-/// The sentences with which a command ends.
-#[derive(Clone, Copy)]
-pub(in crate::cli) struct Results<'a> {
-    /// What is true when the plan has been applied.
-    pub(in crate::cli) done: &'a str,
-    /// Why a plan has no steps, to follow "Nothing to do:".
-    pub(in crate::cli) unneeded: &'a str,
 }
 
 /// A command that has connected to its cluster.
@@ -178,17 +167,19 @@ impl<'a> Maintenance<'a> {
             if !is_repair(&first) {
                 return Box::pin(self.apply(first, results)).await;
             }
-            let Some(receipt) = Box::pin(self.carry_out(first, results)).await? else {
-                return Ok(ExitCode::Done);
+            let repaired = Box::pin(self.carry_out(first)).await?;
+            let Changed::Applied(applied) = &repaired else {
+                return results.report(&repaired, self.output);
             };
+            let receipt = &applied.receipt_path;
             rolling.interrupted = None;
             let rest = self
                 .check(maintenance::plan(request, &rolling, file, &self.access))
                 .await;
             match rest
-                .map_err(|error| error.after("the members that were down serve again", &receipt))?
+                .map_err(|error| error.after("the members that were down serve again", receipt))?
             {
-                rest if rest.is_empty() => self.report(&receipt, results),
+                rest if rest.is_empty() => results.report(&repaired, self.output),
                 rest => Box::pin(self.apply(rest, results)).await,
             }
         })?
@@ -199,17 +190,12 @@ impl<'a> Maintenance<'a> {
         &self,
         planning: impl Future<Output = Result<T, ObserveError>>,
     ) -> Result<T, CliError> {
-        let checking = self.output.progress("checking the cluster");
-        let plan = Box::pin(planning).await;
-        if matches!(plan, Ok(_) | Err(ObserveError::Refused(_))) {
-            checking.done();
-        }
+        let plan = checking("checking the cluster", self.output, planning).await;
         plan.map_err(etcd::observe_error)
     }
 
     pub(in crate::cli) async fn apply(&self, plan: Plan, results: Results<'_>) -> Outcome {
-        let receipt = self.carry_out(plan, results).await?;
-        receipt.map_or(Ok(ExitCode::Done), |receipt| self.report(&receipt, results))
+        results.report(&self.carry_out(plan).await?, self.output)
     }
 
     /// Ends a run whose plan is carried out, but leaves work for a later run. A dry run only shows that.
@@ -221,52 +207,22 @@ impl<'a> Maintenance<'a> {
         ExitCode::Problems
     }
 
-    fn report(&self, receipt: &Path, results: Results<'_>) -> Outcome {
-        self.output.emit(&ChangeResult::Applied(receipt))?;
-        if self.output.quiet && !self.output.format.is_machine() {
-            self.output.raw(&format!("{}\n", sanitize(results.done)))?;
-        }
-        self.output.note(results.done);
-        self.output.note(format!("Receipt: {}", receipt.display()));
-        Ok(ExitCode::Done)
-    }
-
-    /// Asks and applies. Returns the path of the receipt, if anything was changed.
-    async fn carry_out(
-        &self,
-        plan: Plan,
-        results: Results<'_>,
-    ) -> Result<Option<PathBuf>, CliError> {
-        let (spec, output) = (&self.spec, self.output);
+    /// Asks and applies.
+    async fn carry_out(&self, plan: Plan) -> Result<Changed, CliError> {
         let context = Context {
             access: Some(self.access.clone()),
-            ..spec.context_for(&plan)
+            ..self.spec.context_for(&plan)
         };
-        let mut change = Change {
+        let mut change = Change::new(
             plan,
-            args: self.change,
-            run: &self.session.run,
-            scope: Scope::cluster(spec),
-        };
-        let saves = self
-            .snapshot
-            .map(|it| it.announce(&mut change))
-            .transpose()?
-            == Some(true);
-        match change.confirm(output)? {
-            Some(Changed::Nothing) if !self.change.dry_run => {
-                change.plan.notes.iter().for_each(|note| output.note(note));
-                return nothing_to_do(results.unneeded, output).map(|_| None);
-            }
-            Some(_) => return Ok(None),
-            None => {}
+            self.change,
+            &self.session.run,
+            Scope::cluster(&self.spec),
+        );
+        if let Some(snapshot) = self.snapshot {
+            let access = || Ok(self.access.clone());
+            change = snapshot.precede(change, &self.spec.name, access, self.output)?;
         }
-        if let Some(snapshot) = self.snapshot.filter(|_| saves) {
-            snapshot.save(&spec.name, &self.access, output).await?;
-        }
-        Ok(match change.run_without_prompt(context, output).await? {
-            Changed::Applied(applied) => Some(applied.receipt_path),
-            _ => None,
-        })
+        change.run(context, self.output).await
     }
 }

@@ -10,7 +10,7 @@ mod snapshot_first;
 pub(super) mod topology;
 
 use clap::{Args, Subcommand};
-pub(super) use flow::{Maintenance, Results, RollingArgs};
+pub(super) use flow::{Maintenance, RollingArgs};
 pub(super) use snapshot_first::SnapshotFirst;
 
 use super::apiserver::repoint;

@@ -5,7 +5,8 @@ use etcdha_model::EtcdVersion;
 use etcdha_planner::{ReleaseRequest, Request};
 
 use super::SnapshotFirst;
-use super::flow::{Results, RollingArgs};
+use super::flow::RollingArgs;
+use crate::cli::change::Results;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::output::Output;
 use crate::cli::session::Session;

@@ -4,7 +4,8 @@ use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_planner::Request;
 
-use super::flow::{Results, RollingArgs};
+use super::flow::RollingArgs;
+use crate::cli::change::Results;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;

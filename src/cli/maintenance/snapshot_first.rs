@@ -38,18 +38,22 @@ pub(in crate::cli) struct SnapshotFirst {
 }
 
 impl SnapshotFirst {
-    /// Returns whether a snapshot is due, and says so in the plan. An interrupted run has saved
-    /// one.
-    pub(in crate::cli) fn announce(&self, change: &mut Change<'_>) -> Result<bool, CliError> {
-        let is_saved = change
-            .run
-            .interrupted()
-            .is_some_and(|it| needs_snapshot(&it.plan));
-        let is_due = needs_snapshot(&change.plan) && !is_saved;
-        if is_due {
-            change.plan.notes.push(self.announcement()?);
+    /// Announces a snapshot in the plan if one is due, and has it saved before the first step. An
+    /// interrupted run has saved one.
+    pub(in crate::cli) fn precede<'a>(
+        &'a self,
+        mut change: Change<'a>,
+        cluster: &'a str,
+        access: impl FnOnce() -> Result<ClusterAccess, CliError> + 'a,
+        output: &'a Output,
+    ) -> Result<Change<'a>, CliError> {
+        let interrupted = change.run.interrupted();
+        let is_saved = interrupted.is_some_and(|it| needs_snapshot(&it.plan));
+        if is_saved || !needs_snapshot(&change.plan) {
+            return Ok(change);
         }
-        Ok(is_due)
+        change.plan.notes.push(self.announcement()?);
+        Ok(change.prepared_by(async move { self.save(cluster, &access()?, output).await }))
     }
 
     fn recipients(&self) -> Result<Vec<Recipient>, CliError> {
@@ -76,7 +80,7 @@ impl SnapshotFirst {
         Ok(request)
     }
 
-    pub(in crate::cli) async fn save(
+    async fn save(
         &self,
         cluster: &str,
         access: &ClusterAccess,

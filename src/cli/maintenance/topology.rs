@@ -21,7 +21,7 @@ use serde::Serialize;
 
 use crate::cli::apiserver::{EtcdFileArgs, Row, parse_wait, rows};
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Scope, StateArgs, checking};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -152,10 +152,14 @@ pub(in crate::cli) fn run(args: &MoveArgs, session: &Session, output: &Output) -
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let request = request(args, &spec, session)?;
     block_on(async {
-        let checking = output.progress("checking the cluster, the hosts and the apiservers");
-        let observation = observe_move(&request.add, &request.repoint, &access).await;
+        let observing = observe_move(&request.add, &request.repoint, &access);
+        let observation = checking(
+            "checking the cluster, the hosts and the apiservers",
+            output,
+            observing,
+        )
+        .await;
         let observation = observation.map_err(etcd::observe_error)?;
-        checking.done();
         let plan = plan(
             &request.add.planning(),
             &request.repoint.planning(),
@@ -260,17 +264,16 @@ async fn apply(
         ..spec.context_for(&plan)
     };
     let availability = AvailabilityProbe::start(observation.access);
-    let change = Change {
-        plan: plan.clone(),
-        args: args.change,
-        run: &session.run,
-        scope: Scope::cluster(spec),
-    };
+    let change = Change::new(
+        plan.clone(),
+        args.change,
+        &session.run,
+        Scope::cluster(spec),
+    );
     let changed = change.run(context, output).await?;
     let availability = availability.finish().await;
     let applied: Option<Applied> = match changed {
         Changed::DryRun => return Ok(ExitCode::Done),
-        Changed::Nothing if args.change.dry_run => return Ok(ExitCode::Done),
         Changed::Nothing => None,
         Changed::Applied(applied) => Some(applied),
     };

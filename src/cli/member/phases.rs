@@ -1,13 +1,14 @@
 //! Shows, confirms and applies a command that adds and removes members.
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_engine::Context;
 use etcdha_workflow::member::phases::{MemberChange, Summary};
 use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::{Cluster, ObserveError};
 
 use super::common::CommonArgs;
 use super::{add, remove};
-use crate::cli::change::{Change, Changed, Scope, StepEvents, nothing_to_do, run_error};
+use crate::cli::change::{Change, Changed, Scope, checking, nothing_to_do};
 use crate::cli::error::CliError;
 use crate::cli::etcd;
 use crate::cli::output::Output;
@@ -26,35 +27,32 @@ pub(in crate::cli) fn run(
     session.run.fetch_receipts().map_err(receipt_error)?;
     let access = etcd::access(&common.etcd, Some(spec))?;
     block_on(async {
-        let checking = output.progress("checking the cluster and the hosts");
-        let planned = Box::pin(plan(&access)).await;
-        if matches!(planned, Ok(_) | Err(ObserveError::Refused(_))) {
-            checking.done();
-        }
+        let planned = checking("checking the cluster and the hosts", output, plan(&access)).await;
         let planned = planned.map_err(etcd::observe_error)?;
         if planned.is_unneeded() {
             return nothing_to_do(&planned.plan.headline, output).map(|_| Vec::new());
         }
-        let change = Change {
-            plan: planned.plan.clone(),
-            args: common.change,
-            run: &session.run,
-            scope: Scope::cluster(spec),
-        };
-        let (results, receipt) = match change.confirm(output)? {
-            Some(Changed::Nothing) if !common.change.dry_run => (planned.unchanged(), None),
-            Some(_) => return Ok(Vec::new()),
-            None => {
-                let (active, guard) = change.begin(Some(planned.targets.clone()), output)?;
-                let receipt = active.receipt().to_owned();
-                let events = StepEvents::new(output, &change.plan);
-                let results = Box::pin(planned.apply(active, &events)).await;
-                guard.disarm();
-                (
-                    results.map_err(|error| run_error(error, &session.run))?,
-                    Some(receipt),
-                )
+        let change = Change::new(
+            planned.plan.clone(),
+            common.change,
+            &session.run,
+            Scope::cluster(spec),
+        );
+        let change = change.with_targets(planned.targets.clone());
+        let (results, receipt) = if planned.plan.is_empty() {
+            // Without steps, each phase still reports what it has found.
+            if let Changed::DryRun = change.run(Context::default(), output).await? {
+                return Ok(Vec::new());
             }
+            (planned.unchanged(), None)
+        } else {
+            let changed = change.run_phases(output, async |active, events| {
+                planned.apply(active, events).await
+            });
+            let Changed::Applied(finished) = changed.await? else {
+                return Ok(Vec::new());
+            };
+            (finished.result, Some(finished.receipt))
         };
         let mut still_prepared = Vec::new();
         for mut result in results {

@@ -192,15 +192,9 @@ fn run(
             access: Some(access.with_endpoints(view.live_endpoints())),
             ..spec.context_for(&plan)
         };
-        let change = Change {
-            plan,
-            args: args.change,
-            run: &session.run,
-            scope: Scope::cluster(&spec),
-        };
+        let change = Change::new(plan, args.change, &session.run, Scope::cluster(&spec));
         let receipt = match change.run(context, output).await? {
             Changed::DryRun => return Ok(ExitCode::Done),
-            Changed::Nothing if args.change.dry_run => return Ok(ExitCode::Done),
             Changed::Nothing => None,
             Changed::Applied(applied) => Some(applied.receipt_path.display().to_string()),
         };

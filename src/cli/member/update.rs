@@ -24,7 +24,7 @@ use etcdha_workflow::request::MemberUpdateRequest;
 use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::change::{Change, Changed, Scope};
+use crate::cli::change::{Change, Changed, Results, Scope};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -163,17 +163,21 @@ fn update(
             authority,
             ..both.spec.context_for(&plan)
         };
-        let change = Change {
+        let change = Change::new(
             plan,
-            args: args.common.change,
-            run: &session.run,
-            scope: Scope::cluster(&both.spec),
+            args.common.change,
+            &session.run,
+            Scope::cluster(&both.spec),
+        );
+        let results = Results {
+            done: "The member has its new addresses.",
+            unneeded: "the member has these addresses",
         };
-        match change.run_and_report(context, output).await? {
-            Changed::DryRun => {}
-            Changed::Nothing => output.note("Nothing to do: the member has these addresses."),
-            Changed::Applied(applied) if needs_recovery => return Ok(Some(applied.receipt_path)),
-            Changed::Applied(_) => output.note(format!("Next: {}", Query::Status)),
+        if let Changed::Applied(applied) = change.run_and_report(context, results, output).await? {
+            if needs_recovery {
+                return Ok(Some(applied.receipt_path));
+            }
+            output.note(format!("Next: {}", Query::Status));
         }
         Ok(None)
     })?

@@ -230,12 +230,12 @@ fn unprepare(
         plan.notes.iter().for_each(|note| output.note(note));
         return Ok(failed);
     }
-    let change = Change {
+    let change = Change::new(
         plan,
-        args: common.change,
-        run: &session.run,
-        scope: Scope::cluster(spec).and("nodes"),
-    };
+        common.change,
+        &session.run,
+        Scope::cluster(spec).and("nodes"),
+    );
     let context = spec.context_for(&change.plan);
     block_on(change.run(context, output))??;
     Ok(failed)

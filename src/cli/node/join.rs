@@ -12,7 +12,7 @@ use etcdha_workflow::node::join::{JoinError, context, observe};
 use zeroize::Zeroizing;
 
 use crate::cli::args::ChangeArgs;
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Results, Scope, StateArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::frontend::frontend_error;
@@ -110,17 +110,18 @@ pub(super) fn run(args: &JoinArgs, session: &Session, output: &Output) -> Outcom
         let kernel = block_on(observe_kernel(frontend, drains))?;
         facts.host.kernel = Some(kernel.map_err(frontend_error)?);
     }
-    let change = Change {
-        plan: plan(&request, &facts).map_err(CliError::refusal)?,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::local("frontend"),
+    let change = Change::new(
+        plan(&request, &facts).map_err(CliError::refusal)?,
+        args.change,
+        &session.run,
+        Scope::local("frontend"),
+    );
+    let context = context(&request);
+    let results = Results {
+        done: &format!("{} has joined the cluster.", request.name),
+        unneeded: "this host has joined the cluster",
     };
-    match block_on(change.run_and_report(context(&request), output))?? {
-        Changed::DryRun => {}
-        Changed::Nothing => output.note("Nothing to do: this host has joined the cluster."),
-        Changed::Applied(_) => output.note(format!("{} has joined the cluster.", request.name)),
-    }
+    block_on(change.run_and_report(context, results, output))??;
     Ok(ExitCode::Done)
 }
 

@@ -9,7 +9,7 @@ use etcdha_workflow::node::prepare::observe;
 use etcdha_workflow::packages;
 
 use crate::cli::args::ChangeArgs;
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Results, Scope, StateArgs};
 use crate::cli::cluster_source::{connect, ensure_known_nodes, load_optional_offline, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -74,20 +74,25 @@ pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Out
         plan.checked.extend(install.checked);
         plan.notes.extend(install.notes);
     }
-    let change = Change {
+    let change = Change::new(
         plan,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::cluster(&spec).and("nodes"),
-    };
-    let notes = change.plan.notes.clone();
+        args.change,
+        &session.run,
+        Scope::cluster(&spec).and("nodes"),
+    );
+
     let mut context = spec.context_for(&change.plan);
     context.packages = source.map(|it| it.contents()).unwrap_or_default();
-    match block_on(change.run_and_report(context, output))?? {
-        Changed::DryRun => {}
-        Changed::Nothing if !notes.is_empty() => notes.iter().for_each(|note| output.warn(note)),
-        Changed::Nothing => output.note("Nothing to do: the hosts are prepared."),
-        Changed::Applied(_) => output.note(format!("Next: {}", Query::CheckNodes)),
+    let results = Results {
+        done: "The steps are done.",
+        unneeded: if change.plan.notes.is_empty() {
+            "the hosts are prepared"
+        } else {
+            "this command can't change what the warnings name"
+        },
+    };
+    if let Changed::Applied(_) = block_on(change.run_and_report(context, results, output))?? {
+        output.note(format!("Next: {}", Query::CheckNodes));
     }
     Ok(ExitCode::Done)
 }

@@ -13,7 +13,7 @@ use etcdha_workflow::hosts::etcd_access::cluster_access;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Results, Scope, StateArgs};
 use crate::cli::cluster_source::{self, ThisHost, ensure_known_nodes, file_or_this_host};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::etcd;
@@ -87,28 +87,14 @@ pub(super) fn run(args: &RepairArgs, session: &Session, output: &Output) -> Outc
     // A file may be copied from a worker, on which no step runs.
     let mut context = spec.context_for(&plan);
     context.nodes.extend(spec.nodes(spec.workers()));
-    let change = Change {
-        plan,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::cluster(&spec),
+    let change = Change::new(plan, args.change, &session.run, Scope::cluster(&spec));
+    let results = Results {
+        done: "The steps are done.",
+        unneeded: "this command can repair nothing there",
     };
-    let notes = change.plan.notes.clone();
-    match block_on(change.run_and_report(context, output))?? {
-        Changed::DryRun => {}
-        Changed::Nothing => {
-            notes.iter().for_each(|note| output.warn(note));
-            output.note(format!(
-                "Nothing to do: this command can repair nothing there. Next: {}",
-                Query::Doctor
-            ));
-        }
-        Changed::Applied(_) => {
-            output.note(format!(
-                "The steps are done. To see whether all works: {}",
-                Query::Doctor
-            ));
-        }
+    block_on(change.run_and_report(context, results, output))??;
+    if !args.change.dry_run {
+        output.note(format!("To see whether all works: {}", Query::Doctor));
     }
     Ok(ExitCode::Done)
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use etcdha_engine::Context;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
-use etcdha_planner::commands::frontend::files::{FrontendKind, ProxyKind};
+use etcdha_planner::frontend_files::{FrontendKind, ProxyKind};
 use etcdha_workflow::frontend::write::{
     WriteError, WriteKind, WriteRequest, obstacle, plan, rendered,
 };
@@ -13,7 +13,7 @@ use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
 
 use crate::cli::args::{ChangeArgs, is_stdout};
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Results, Scope, StateArgs};
 use crate::cli::cluster_source::{load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -145,26 +145,26 @@ pub(in crate::cli) fn run(args: &WriteArgs, session: &Session, output: &Output) 
         }
         return Ok(ExitCode::Done);
     }
-    let change = Change {
-        plan: plan(&request, files).map_err(write_error)?,
-        args: args.change,
-        run: &session.run,
-        scope: Scope::local("frontend-write"),
-    };
+    let change = Change::new(
+        plan(&request, files).map_err(write_error)?,
+        args.change,
+        &session.run,
+        Scope::local("frontend-write"),
+    );
     let context = Context {
         nodes: vec![operator_node()],
         hosts: spec.hosts.clone(),
         ..Context::default()
     };
-    match block_on(change.run_and_report(context, output))?? {
-        Changed::DryRun => {}
-        Changed::Nothing => output.note("It is in place already."),
-        Changed::Applied(_) => {
-            if let WriteKind::Proxy(kind) = request.kind {
-                let next = kind.next_command(request.image.is_some());
-                output.note(format!("Next, on {}: {next}", request.member.name));
-            }
-        }
+    let results = Results {
+        done: "The files are written.",
+        unneeded: "the files are in place already",
+    };
+    if let Changed::Applied(_) = block_on(change.run_and_report(context, results, output))??
+        && let WriteKind::Proxy(kind) = request.kind
+    {
+        let next = kind.next_command(request.image.is_some());
+        output.note(format!("Next, on {}: {next}", request.member.name));
     }
     Ok(ExitCode::Done)
 }

@@ -201,12 +201,12 @@ impl ClusterRestore {
             snapshot: request.opened.clone(),
             ..Context::default()
         };
-        let change = Change {
-            plan: planned.plan.clone(),
+        let change = Change::new(
+            planned.plan.clone(),
             args,
-            run: &session.run,
-            scope: Scope::cluster(&request.spec),
-        };
+            &session.run,
+            Scope::cluster(&request.spec),
+        );
         let restores = planned
             .plan
             .steps
@@ -214,7 +214,6 @@ impl ClusterRestore {
             .any(|step| matches!(step.action, Action::SwapData(_)));
         let mut report = match block_on(change.run(context, output))?? {
             Changed::DryRun => return Ok(ExitCode::Done),
-            Changed::Nothing if args.dry_run => return Ok(ExitCode::Done),
             Changed::Nothing => ClusterRestoreReport::unchanged(request, &planned),
             Changed::Applied(applied) => {
                 ClusterRestoreReport::applied(request, &planned, &applied, restores)?

@@ -16,9 +16,7 @@ use serde::Serialize;
 
 use super::CommonArgs;
 use super::dispatch::Restore;
-use crate::cli::change::{
-    Change, Changed, Detail, Scope, ensure_unlocked, events_of_phases, run_error,
-};
+use crate::cli::change::{Change, Changed, Scope, ensure_unlocked};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -77,33 +75,18 @@ async fn apply_and_report(
     let members = repair.members();
     let mut remaining = repair.problems();
     let quorum_problem = repair.quorum_problem();
-    let change = Change {
-        plan: planned.plan.clone(),
-        args: args.change,
-        run: &session.run,
-        scope,
-    };
-    let detail = Detail::of(session);
-    let receipt = match change.confirm_phases(detail, output)? {
-        Some(Changed::Nothing) if !args.change.dry_run => {
-            change.plan.warnings().for_each(|note| output.warn(note));
-            None
-        }
-        Some(_) => {
-            for problem in &remaining {
-                output.warn(problem);
-            }
+    let change = Change::new(planned.plan.clone(), args.change, &session.run, scope);
+    let change = change.shown_by_phase(session).with_targets(Vec::new());
+    let changed = change.run_phases(output, async |active, events| {
+        planned.apply(active, events).await
+    });
+    let receipt = match changed.await? {
+        Changed::DryRun => {
+            remaining.iter().for_each(|problem| output.warn(problem));
             return Ok(ExitCode::Done);
         }
-        None => {
-            let (active, guard) = change.begin(Some(Vec::new()), output)?;
-            let receipt = active.receipt().display().to_string();
-            let events = events_of_phases(output, &change.plan, detail);
-            let result = Box::pin(planned.apply(active, &*events)).await;
-            guard.disarm();
-            result.map_err(|error| run_error(error, &session.run))?;
-            Some(receipt)
-        }
+        Changed::Nothing => None,
+        Changed::Applied(finished) => Some(finished.receipt.display().to_string()),
     };
     // The changes are complete, whatever else turns out to be wrong.
     session.run.succeeded();

@@ -291,12 +291,12 @@ pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Out
         return Ok(ExitCode::Done);
     }
     let plan = plan(&request, &observed).map_err(refused)?;
-    let change = Change {
+    let change = Change::new(
         plan,
-        args: args.common.change,
-        run: &session.run,
-        scope: Scope::initial_cluster(&params).and(report.lock_name()),
-    };
+        args.common.change,
+        &session.run,
+        Scope::initial_cluster(&params).and(report.lock_name()),
+    );
     match block_on(change.run(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.emit(&report)?,

@@ -19,9 +19,7 @@ use super::dispatch::Restore;
 use super::request::absolute_location;
 use super::{CommonArgs, refused};
 use crate::cli::apply::request_for;
-use crate::cli::change::{
-    Change, Changed, Detail, Scope, ensure_unlocked, events_of_phases, is_reviewed, run_error,
-};
+use crate::cli::change::{Change, Changed, Scope, checking, ensure_unlocked, is_reviewed};
 use crate::cli::cluster_args::MemberFlag;
 use crate::cli::error::Outcome;
 use crate::cli::etcd;
@@ -119,11 +117,8 @@ async fn plan_and_apply(
     let scope = Scope::cluster(&apply.spec).and("frontend").and("nodes");
     ensure_unlocked(&session.run, &scope, args.change)?;
     let snapshot = request.snapshot.display().to_string();
-    let checking = output.progress("checking the backup and the hosts");
-    let planned = Box::pin(rebuild::plan(apply, request, source.file.clone())).await;
-    if matches!(planned, Ok(_) | Err(ObserveError::Refused(_))) {
-        checking.done();
-    }
+    let planning = rebuild::plan(apply, request, source.file.clone());
+    let planned = checking("checking the backup and the hosts", output, planning).await;
     let mut planned: PlannedRebuild = planned.map_err(|error| match error {
         ObserveError::Refused(refusal) => refused(refusal),
         error => etcd::observe_error(error),
@@ -131,25 +126,15 @@ async fn plan_and_apply(
     planned.plan.notes.splice(0..0, warning);
     let (spec, first_revision) = (planned.spec.clone(), planned.first_revision);
     let snapshot = (!planned.keeps_data).then_some(snapshot);
-    let change = Change {
-        plan: planned.plan.clone(),
-        args: args.change,
-        run: &session.run,
-        scope,
-    };
-    let detail = Detail::of(session);
-    let receipt = match change.confirm_phases(detail, output)? {
-        Some(Changed::Nothing) if !args.change.dry_run => None,
-        Some(_) => return Ok(ExitCode::Done),
-        None => {
-            let (active, guard) = change.begin(Some(Vec::new()), output)?;
-            let receipt = active.receipt().display().to_string();
-            let events = events_of_phases(output, &change.plan, detail);
-            let result = Box::pin(planned.apply(active, &*events)).await;
-            guard.disarm();
-            result.map_err(|error| run_error(error, &session.run))?;
-            Some(receipt)
-        }
+    let change = Change::new(planned.plan.clone(), args.change, &session.run, scope);
+    let change = change.shown_by_phase(session).with_targets(Vec::new());
+    let changed = change.run_phases(output, async |active, events| {
+        planned.apply(active, events).await
+    });
+    let receipt = match changed.await? {
+        Changed::DryRun => return Ok(ExitCode::Done),
+        Changed::Nothing => None,
+        Changed::Applied(finished) => Some(finished.receipt.display().to_string()),
     };
     // The changes are complete, whatever else turns out to be wrong.
     session.run.succeeded();

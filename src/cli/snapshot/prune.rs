@@ -185,19 +185,14 @@ pub(super) async fn prune(
         ..Context::default()
     };
     let steps = pruning.plan.steps.clone();
-    let change = Change {
-        plan: pruning.plan,
-        args,
-        run,
-        scope: Scope::local("snapshots"),
-    };
+    let change = Change::new(pruning.plan, args, run, Scope::local("snapshots"));
     let mut decisions = pruning.decisions;
     let failure = match change.run(context, output).await? {
         Changed::Applied(applied) => {
             note_leftovers(&steps, &applied.outcomes, &mut decisions, output)
         }
-        Changed::Nothing if !args.dry_run => None,
-        Changed::Nothing | Changed::DryRun => return Ok(ExitCode::Done),
+        Changed::Nothing => None,
+        Changed::DryRun => return Ok(ExitCode::Done),
     };
     output.emit(&PruneReport(decisions))?;
     failure.map_or(Ok(ExitCode::Done), Err)

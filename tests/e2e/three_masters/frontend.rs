@@ -66,7 +66,13 @@ fn prepare() -> Masters {
         masters.host(name).install(Path::new(binary())).unwrap();
     }
     std::fs::copy(ca(&masters), masters.file("ca.crt")).unwrap();
-    let install = ["frontend", "install", "--yes", "--ca", "ca.crt"];
+    let install = [
+        "frontend",
+        "install",
+        "--as=static-pod",
+        "--yes",
+        "--ca=ca.crt",
+    ];
     let output = masters.run_expecting(0, &install);
     assert!(output.stdout.contains("w1 is another host"), "{output:?}");
     let again = masters.run_expecting(0, &install);

@@ -24,7 +24,7 @@ pub use components::{ComponentFacts, ComponentSettings, ConfiguredComponent};
 pub use front_end::{FrontEndHost, FrontEnds, KernelFacts, UnitFacts};
 pub use master_settings::MasterSettings;
 pub use packages::{KUBELET_UNIT, PACKAGE_PLACES, PackageHost, RUNTIME_UNIT, Runtime};
-pub use preparation::{HostToPrepare, KernelState, ResolvedName};
+pub use preparation::{BYPASS_DROP_IN, FSTAB, HostToPrepare, KernelState, ResolvedName};
 pub use program::{BINARY_ON_HOST, HostProgram, OUTSIDE_USR, PACKAGED};
 pub use services::{
     BackupJobs, CarriedArchive, FoundFile, JobHost, ProxyHost, Services, UnitActivity,

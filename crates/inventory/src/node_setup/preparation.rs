@@ -50,3 +50,9 @@ pub struct ResolvedName {
     pub owner: NodeName,
     pub addresses: Vec<IpAddr>,
 }
+
+/// Lists the swap that is enabled at boot (fstab(5)).
+pub const FSTAB: &str = "/etc/fstab";
+
+/// The drop-in that extends `NO_PROXY`. It comes last, so that it takes precedence.
+pub const BYPASS_DROP_IN: &str = "/etc/systemd/system/kubelet.service.d/zz-etcdha-no-proxy.conf";

@@ -7,8 +7,6 @@ use etcdha_formats::packages::Index;
 use etcdha_manifest::kubeadm::UserConfig;
 use etcdha_steps::WriteFile;
 
-use crate::rolling::Policy;
-
 #[derive(Clone, Debug, Default)]
 pub struct NodesRequest {
     pub inputs: Inputs,
@@ -20,9 +18,11 @@ pub struct NodesRequest {
     pub packages: Option<Index>,
     /// True at the end of a rebuild by `restore`.
     pub is_restoring: bool,
-    /// What the operator has allowed for restarts of the control plane.
-    pub restarts: Policy,
-    /// True if those restarts are only reported.
+    /// True if the operator has allowed the API to pause while the control plane restarts.
+    pub allows_pause: bool,
+    /// True if the operator reads the plan before anything is applied.
+    pub is_reviewed: bool,
+    /// True if restarts are only reported.
     pub no_restart: bool,
 }
 

@@ -2,10 +2,9 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::{ConfiguredComponent, FoundFile};
+use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_model::NodeName;
 use etcdha_steps::{ChangeComponent, ProveComponent, RecordSettings};
-
-use crate::commands::apply::masters::pod_of;
 
 pub(super) fn record(inventory: &mut Inventory, record: &RecordSettings) {
     if let Some(settings) = inventory.node_setup.components.known_mut() {
@@ -42,7 +41,10 @@ pub(super) fn start(inventory: &mut Inventory, on: Option<&NodeName>, proof: &Pr
     if let Some(found) =
         on_node(inventory, on).find(|found| found.facts.component.name() == proof.serves.program())
     {
-        found.facts.running = Vec::from_iter(pod_of(&found.facts).map(|pod| pod.flags().clone()));
+        let manifest = found.facts.manifest.as_ref();
+        let pod =
+            manifest.and_then(|file| ComponentPod::parse(found.facts.component, &file.bytes).ok());
+        found.facts.running = Vec::from_iter(pod.map(|pod| pod.flags().clone()));
         found.processes = vec![proof.old_processes.iter().max().map_or(1, |id| id + 1)];
     }
 }

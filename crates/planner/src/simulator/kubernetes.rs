@@ -2,13 +2,13 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::control_plane::ConfigMap;
+use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::kube_proxy::CONFIG_KEY;
 use etcdha_model::kubernetes::{NodeRemoval, Pod};
+use etcdha_steps::Plan;
 use etcdha_steps::{
     ApplyAddon, FileExpectation, KubeProxyEdit, RecordRemoval, SpreadDns, UpdateKubeadmConfig,
 };
-
-use crate::commands::apply::facts;
 
 pub(super) fn update_kubeadm_config(inventory: &mut Inventory, update: &UpdateKubeadmConfig) {
     let view = inventory.kubernetes.known_mut();
@@ -16,11 +16,18 @@ pub(super) fn update_kubeadm_config(inventory: &mut Inventory, update: &UpdateKu
         config_map.before.clone_from(&update.after);
         config_map.after.clone_from(&update.after);
     }
-    let (Some(spec), Some(nodes)) = (&inventory.declared, inventory.nodes.known_mut()) else {
+    let Some(nodes) = inventory.nodes.known_mut() else {
         return;
     };
-    if let Ok(after) = facts::kubeadm(spec, &nodes.api, Some(&update.after)) {
-        nodes.kubeadm = after;
+    if let Ok((config, _)) = ClusterConfiguration::parse(&update.after) {
+        let kubeadm = &mut nodes.kubeadm;
+        if let Some(endpoint) = config.endpoint().and_then(|text| text.parse().ok()) {
+            kubeadm.endpoint = Some(endpoint);
+        }
+        kubeadm.leads_to_one_master = false;
+        kubeadm.text.clone_from(&update.after);
+        kubeadm.update = Plan::default();
+        kubeadm.config = config;
     }
     nodes
         .newcomers

@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
-use etcdha_inventory::node_setup::{HostToPrepare, KubeletUnit, NodeSetup, PackageHost, Runtime};
-use etcdha_inventory::node_setup::{KUBELET_UNIT, RUNTIME_UNIT};
+use etcdha_inventory::node_setup::{
+    BYPASS_DROP_IN, FSTAB, HostToPrepare, KUBELET_UNIT, KubeletUnit, NodeSetup, PackageHost,
+    RUNTIME_UNIT, Runtime,
+};
 use etcdha_model::NodeName;
 use etcdha_model::host::{KernelChange, MODULES_FILE, SETTINGS_FILE, swap_drop_in};
 use etcdha_model::systemd::{Service, ServiceFile};
 use etcdha_steps::{Action, JoinPart, WriteFile};
 
-use crate::commands::apply::kubelet::BYPASS_DROP_IN;
-use crate::commands::frontend::files::HOSTS;
-use crate::commands::node_prepare::FSTAB;
+use crate::frontend_files::HOSTS;
 
 pub(super) fn apply(setup: &mut NodeSetup, on: &NodeName, action: &Action) {
     let mut hosts = setup.packages.known_mut().into_iter().flatten();

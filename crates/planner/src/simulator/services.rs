@@ -12,8 +12,7 @@ use etcdha_model::{Frontend, NodeName};
 use etcdha_steps::{Action, FirstSegment, JoinPart, SetService};
 use jiff::Timestamp;
 
-use crate::commands::frontend::files::{all_paths, config_path};
-use crate::commands::frontend::install::{UNIT, is_hosts_file};
+use crate::frontend_files::{UNIT, all_paths, config_path, is_hosts_file};
 
 pub(super) fn apply(inventory: &mut Inventory, on: &NodeName, action: &Action) {
     let now = inventory.collected_at;

@@ -10,7 +10,7 @@ use etcdha_model::{CaFiles, ClusterSpec, MemberSpec};
 use etcdha_pki::ca_paths_of;
 use etcdha_planner::commands::apply::defaults::{Defaults, UNAUTHORIZED};
 use etcdha_planner::commands::apply::endpoint::default_endpoint;
-use etcdha_planner::commands::frontend::files::CONFIG_DIR;
+use etcdha_planner::frontend_files::CONFIG_DIR;
 use etcdha_steps::WriteFile;
 
 use super::endpoint::observe_name;

@@ -57,7 +57,12 @@ fn reachable_with(spec: &Cluster, role: Role) -> Vec<&MemberSpec> {
 
 /// A manifest that can't be read says nothing.
 fn add_masters(spec: &Cluster, inventory: &mut Inventory) {
-    let settings = parallel_map(reachable_with(spec, Role::ControlPlane), |member| {
+    // A file without masters may name them as members of a plain etcd.
+    let role = match spec.control_planes().next() {
+        Some(_) => Role::ControlPlane,
+        None => Role::Etcd,
+    };
+    let settings = parallel_map(reachable_with(spec, role), |member| {
         let node = spec.node(member);
         let read = |path| {
             node.read(Path::new(path))

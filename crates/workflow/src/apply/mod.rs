@@ -45,7 +45,6 @@ use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::order::{self, OrderRequest};
 use etcdha_planner::commands::apply::still_used::Servers;
 use etcdha_planner::request::{Inputs, NodesRequest, RepointRequest, ServerSelection};
-use etcdha_planner::rolling::Policy;
 use etcdha_steps::{Plan, Receipt, WriteFile};
 use jiff::Timestamp;
 
@@ -128,11 +127,8 @@ impl ApplyRequest {
                 .as_ref()
                 .map(|packages| packages.index().clone()),
             is_restoring: self.is_restoring,
-            restarts: Policy {
-                allow_quorum_risk: self.remove.allow_quorum_risk,
-                is_reviewed: self.is_reviewed,
-                ..Policy::default()
-            },
+            allows_pause: self.remove.allow_quorum_risk,
+            is_reviewed: self.is_reviewed,
             no_restart: self.add.request.existing.no_restart,
         };
         Planning::new(&self.spec, &self.add.options(), request)

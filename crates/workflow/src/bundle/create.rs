@@ -13,7 +13,7 @@ use etcdha_model::request::{
 };
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, SshSpec, advice, hex};
 use etcdha_pki::kinds_of;
-use etcdha_planner::commands::frontend::files::FrontendKind;
+use etcdha_planner::frontend_files::FrontendKind;
 use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE, ca_in, etcd_manifest, pair_in};
 
 use super::{BundlingError, ensure_valid};

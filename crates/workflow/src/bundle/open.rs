@@ -145,7 +145,7 @@ fn read_start(path: &Path) -> Result<Zeroizing<Vec<u8>>, BundlingError> {
 pub(super) fn public_paths() -> Vec<PathBuf> {
     [
         vec![DEFAULT_PATHS[1].into()],
-        etcdha_planner::commands::frontend::files::all_paths(),
+        etcdha_planner::frontend_files::all_paths(),
     ]
     .concat()
 }

@@ -15,7 +15,7 @@ use etcdha_inventory::certificate_files::{
 };
 use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, Role, Scheme};
 use etcdha_pki::{ca_paths, kinds_of};
-use etcdha_planner::commands::frontend::files::CONFIG_DIR;
+use etcdha_planner::frontend_files::CONFIG_DIR;
 use etcdha_planner::member_files::{ca_in, pair_in};
 use etcdha_steps::certificate_file::chains;
 use zeroize::Zeroizing;

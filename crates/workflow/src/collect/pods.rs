@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use etcdha_planner::commands::apply::masters::{pod_of, text_of};
 use etcdha_engine::{is_lost, logged_by_pod};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, pod_log};
@@ -14,6 +13,7 @@ use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::pod::StaticPod;
+use etcdha_planner::commands::apply::masters::{pod_of, text_of};
 use etcdha_steps::KUBELET_CONF;
 
 use crate::ObserveError;

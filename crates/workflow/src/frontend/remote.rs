@@ -10,7 +10,7 @@ use etcdha_host::node::Node;
 use etcdha_host::{parallel_map, program, stat};
 use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
-use etcdha_planner::commands::frontend::files::config_path;
+use etcdha_planner::frontend_files::config_path;
 
 use super::local::{ServerOverrides, ServerState, controller_installed, read_status};
 use crate::Cluster;

@@ -10,7 +10,7 @@ use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
 use etcdha_model::request::Query;
 use etcdha_model::{MemberSpec, RefusalId, advice, file_bytes};
-use etcdha_planner::commands::frontend::files::{
+use etcdha_planner::frontend_files::{
     CONFIG_DIR, FrontendKind, HOSTS, NodeFile, NodeRequest, ProxyKind, ProxyRequest, files, hosts,
     name_conflict, names, port_differs, proxy_files, resolves_to_self,
 };
@@ -84,7 +84,7 @@ pub fn rendered(request: &WriteRequest<'_>) -> Result<Vec<NodeFile>, WriteError>
                 kind,
                 image: request
                     .image
-                    .unwrap_or(etcdha_planner::commands::frontend::files::IMAGE),
+                    .unwrap_or(etcdha_planner::frontend_files::IMAGE),
                 binary: request.binary,
                 ca: &ca,
                 has_client: has(request, &Path::new(CONFIG_DIR).join("client.crt"))?,
@@ -131,7 +131,7 @@ fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteEr
     let (spec, member) = (request.spec, request.member);
     let apiserver = Path::new(MANIFEST_DIR).join("kube-apiserver.yaml");
     // The first master runs `kubeadm init` only while no other serves. After a reset it joins.
-    let mut is_first = etcdha_planner::commands::frontend::files::is_first_master(spec, member);
+    let mut is_first = etcdha_planner::frontend_files::is_first_master(spec, member);
     for other in identity::reachable(spec, spec.control_planes().filter(|_| is_first)) {
         is_first &= !stat::is_file(other.path(&apiserver))?;
     }

@@ -10,6 +10,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, find_service};
 use etcdha_host::stat;
 use etcdha_inventory::KubeletNames;
+use etcdha_inventory::node_setup::BYPASS_DROP_IN;
 use etcdha_inventory::nodes::KubeletFacts;
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::flag_values;
@@ -17,7 +18,7 @@ use etcdha_manifest::proxy_variables::is_proxy_variable;
 use etcdha_model::file_text;
 use etcdha_model::systemd::Service;
 use etcdha_pki::inspect::first_certificate;
-use etcdha_planner::commands::apply::kubelet::{BYPASS_DROP_IN, ENVIRONMENT_DROP_IN};
+use etcdha_planner::commands::apply::kubelet::ENVIRONMENT_DROP_IN;
 use etcdha_steps::{CredentialFiles, KUBELET_CONF};
 use jiff::{SignedDuration, Timestamp};
 

@@ -10,13 +10,12 @@ use std::path::Path;
 use etcdha_host::node::check::swap_drop_ins;
 use etcdha_host::{files, parallel_map, stat, sysctl};
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::node_setup::FSTAB;
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
 use etcdha_model::host::{KernelChange, MODULES_FILE, SETTINGS_FILE};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted, file_text};
-use etcdha_planner::commands::frontend::files::{HOSTS, config_path};
-use etcdha_planner::commands::node_prepare::{
-    self, DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave,
-};
+use etcdha_planner::commands::node_prepare::{self, DISABLED_PREFIX, FILE_HEADER, interleave};
+use etcdha_planner::frontend_files::{HOSTS, config_path};
 use etcdha_planner::member_files::etcd_manifest;
 use etcdha_steps::{
     Action, ChangeKernel, CleanFrontend, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt,

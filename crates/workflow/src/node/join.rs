@@ -19,9 +19,9 @@ use etcdha_manifest::frontend_job;
 use etcdha_manifest::kubeadm::{embedded_certificates, server_of};
 use etcdha_model::kubernetes::config_map_path;
 use etcdha_model::{Frontend, Refusal};
-use etcdha_planner::commands::frontend::files::unit_path;
 use etcdha_planner::commands::frontend::published;
 use etcdha_planner::commands::node_join::{ClusterInfo, JoinFacts, JoinRequest, matching_cas};
+use etcdha_planner::frontend_files::unit_path;
 use etcdha_steps::{ApiClient, PublishFrontend};
 use serde_json::Value;
 

@@ -6,11 +6,10 @@ use std::path::Path;
 use etcdha_host::node::Node;
 use etcdha_host::node::check::{CheckedHost, evaluate};
 use etcdha_host::{parallel_map, stat};
-use etcdha_inventory::node_setup::{HostToPrepare, KernelState, ResolvedName};
+use etcdha_inventory::node_setup::{FSTAB, HostToPrepare, KernelState, ResolvedName};
 use etcdha_model::host::{MODULES_FILE, Rule, SETTINGS_FILE};
 use etcdha_model::{NodeName, RefusalId};
-use etcdha_planner::commands::frontend::files::HOSTS;
-use etcdha_planner::commands::node_prepare::FSTAB;
+use etcdha_planner::frontend_files::HOSTS;
 
 use super::check::{HostObservations, NodeCheckError, SlowProbes, observe_hosts};
 use crate::hosts::files::operator_node;

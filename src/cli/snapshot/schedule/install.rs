@@ -21,7 +21,7 @@ use etcdha_workflow::snapshot::schedule::{add_leftovers, observe_members, observ
 use super::hosts::{self, Members};
 use super::job::JobOptions;
 use crate::cli::args::{ChangeArgs, is_stdout};
-use crate::cli::change::{Change, Changed, Scope};
+use crate::cli::change::{Change, Changed, Results, Scope};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -420,23 +420,22 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
         remove_leftovers(members, &mut jobs, &mut plan, &mut context)?;
     }
     let scope = members.map(|members| Scope::cluster(&members.spec));
-    let change = Change {
+    let change = Change::new(
         plan,
-        args: args.change,
-        run: &session.run,
-        scope: scope.unwrap_or_default().and("snapshot-schedule"),
+        args.change,
+        &session.run,
+        scope.unwrap_or_default().and("snapshot-schedule"),
+    );
+    let results = Results {
+        done: if only_writes {
+            "The files of the schedule are written."
+        } else {
+            "The schedule is installed."
+        },
+        unneeded: "the schedule is in place already",
     };
-    match block_on(change.run_and_report(context, output))?? {
-        Changed::DryRun => {}
-        Changed::Nothing => output.note("It is in place already."),
-        Changed::Applied(_) => {
-            output.note(if only_writes {
-                "The files of the schedule are written."
-            } else {
-                "The schedule is installed."
-            });
-            output.note(format!("Next: {}", next_commands(&hosts)));
-        }
+    if let Changed::Applied(_) = block_on(change.run_and_report(context, results, output))?? {
+        output.note(format!("Next: {}", next_commands(&hosts)));
     }
     Ok(ExitCode::Done)
 }

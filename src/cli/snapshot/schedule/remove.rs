@@ -14,7 +14,7 @@ use etcdha_workflow::hosts::identity;
 use etcdha_workflow::snapshot::schedule::find_installed;
 
 use crate::cli::args::ChangeArgs;
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Results, Scope, StateArgs};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -74,22 +74,22 @@ pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outc
         ));
     }
     let scope = spec.as_deref().map(Scope::cluster);
-    let change = Change {
+    let change = Change::new(
         plan,
-        args: args.change,
-        run: &session.run,
-        scope: scope.unwrap_or_default().and("snapshot-schedule"),
-    };
+        args.change,
+        &session.run,
+        scope.unwrap_or_default().and("snapshot-schedule"),
+    );
     let context = Context {
         nodes,
         hosts: session.hosts(),
         ..Context::default()
     };
-    match block_on(change.run_and_report(context, output))?? {
-        Changed::DryRun => {}
-        Changed::Nothing => output.note("Nothing to do: no schedule was found."),
-        Changed::Applied(_) => output.note("The schedule is removed. Its snapshots are kept."),
-    }
+    let results = Results {
+        done: "The schedule is removed. Its snapshots are kept.",
+        unneeded: "no schedule was found",
+    };
+    block_on(change.run_and_report(context, results, output))??;
     Ok(ExitCode::Done)
 }
 

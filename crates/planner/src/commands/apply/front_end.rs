@@ -8,9 +8,9 @@ use etcdha_steps::{Plan, Step};
 
 use super::clients;
 use super::stage::of_steps;
-use crate::commands::frontend::files::FrontendKind;
 use crate::commands::frontend::install::{InstallRequest, plan_with_ca};
 use crate::commands::frontend::proxy;
+use crate::frontend_files::FrontendKind;
 use crate::guards::known::{require_nodes, require_present};
 
 /// Longest wait for keepalived to give the address to a proxy, in seconds.

@@ -4,7 +4,7 @@
 //! The value is changed in the file that sets it, so that the operator's later edits of that file
 //! still take effect.
 
-use etcdha_inventory::node_setup::NodeSetup;
+use etcdha_inventory::node_setup::{BYPASS_DROP_IN, NodeSetup};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_manifest::proxy_variables::{Bypass, bypass};
 use etcdha_model::systemd::{Service, ServiceFile, variables};
@@ -12,7 +12,7 @@ use etcdha_model::{ClusterSpec, Host, Refusal};
 use etcdha_steps::{Action, FileExpectation, Step, WriteFile};
 
 use super::endpoint::shared_endpoint;
-use super::kubelet::{self, BYPASS_DROP_IN};
+use super::kubelet;
 use crate::guards::known::require_present;
 
 /// The servers that a node's kubelet is going to call. A master's kubelet may use any apiserver for

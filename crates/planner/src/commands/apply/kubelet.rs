@@ -1,8 +1,5 @@
 //! The drop-ins with which etcdha sets variables for a kubelet.
 
-/// The drop-in that extends `NO_PROXY`. It comes last, so that it takes precedence.
-pub const BYPASS_DROP_IN: &str = "/etc/systemd/system/kubelet.service.d/zz-etcdha-no-proxy.conf";
-
 /// The drop-in with the variables that a new master's kubelet takes over from a running one.
 pub const ENVIRONMENT_DROP_IN: &str =
     "/etc/systemd/system/kubelet.service.d/00-etcdha-environment.conf";

@@ -15,7 +15,7 @@ use etcdha_steps::{
     Target, VerifyOneOwner, WriteFile,
 };
 
-use super::files::{ProxyKind, ProxyRequest, proxy_configuration};
+use crate::frontend_files::{ProxyKind, ProxyRequest, proxy_configuration};
 use crate::guards::known::not_collected;
 
 const DIRECTORY: &str = "/etc/etcdha/proxy";

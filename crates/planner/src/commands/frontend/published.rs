@@ -13,7 +13,7 @@ use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_model::{ClusterSpec, Frontend};
 use etcdha_steps::{Action, PublishFrontend, Step, Target};
 
-use super::files::STATE_DIR;
+use crate::frontend_files::STATE_DIR;
 
 /// Returns what `apply` publishes; `None` for a cluster without a front end.
 pub fn text(spec: &ClusterSpec) -> Option<String> {

@@ -21,9 +21,9 @@ use etcdha_steps::{
     Plan, Step, Transient, WaitApi, WriteFile, sha256,
 };
 
-use super::frontend::files::{CONFIG_DIR, FrontendKind};
 use super::frontend::install::{InstallRequest, plan_with_ca};
 use super::frontend::published;
+use crate::frontend_files::{CONFIG_DIR, FrontendKind};
 
 /// Longest wait for the endpoint, in seconds.
 const ENDPOINT_TIMEOUT: u64 = 120;

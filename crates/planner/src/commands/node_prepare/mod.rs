@@ -21,9 +21,6 @@ use self::swap::{swap, swap_note};
 /// The command name in plans and receipts.
 pub const COMMAND: &str = "node prepare";
 
-/// Lists the swap that is enabled at boot (fstab(5)).
-pub const FSTAB: &str = "/etc/fstab";
-
 /// The first line of the files that etcdha owns.
 pub const FILE_HEADER: &str = "# Written by etcdha node prepare.\n";
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::commands::frontend::files::{HOSTS, name_conflict};
+use crate::frontend_files::{HOSTS, name_conflict};
 use etcdha_inventory::node_setup::{HostToPrepare, ResolvedName};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName};
 use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId, counted, file_text};

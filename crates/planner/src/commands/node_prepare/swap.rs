@@ -1,12 +1,12 @@
 //! Plans turning off the swap of a host that runs pods, both now and for every boot.
 
-use etcdha_inventory::node_setup::HostToPrepare;
+use etcdha_inventory::node_setup::{FSTAB, HostToPrepare};
 use etcdha_model::host::{KernelChange, SwapPolicy, is_swap_line, swap_drop_in};
 use etcdha_model::request::Query;
 use etcdha_model::{Refusal, RefusalId, file_text};
 use etcdha_steps::{Action, ChangeKernel};
 
-use super::{DISABLED_PREFIX, FILE_HEADER, FSTAB, write};
+use super::{DISABLED_PREFIX, FILE_HEADER, write};
 
 pub(super) fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
     let facts = &host.kernel;

@@ -106,7 +106,7 @@ fn check(step: &Step, inventory: &Inventory) {
                 "a member would wait for one without files"
             );
         }
-        Action::KubeadmInit(init) => {
+        Action::KubeadmInit(init) if init.part != InitPart::Preflight => {
             assert!(
                 external.iter().all(|host| host.has_member),
                 "an external member does not run"

@@ -282,7 +282,7 @@ impl Cluster {
         self.observe(spec)?;
         let mut planning = request();
         planning.spec = spec.clone();
-        planning.request.restarts.allow_quorum_risk = true;
+        planning.request.allows_pause = true;
         planning.request.inputs = parse_inputs(spec, &input_files(spec))?;
         fields::check(&self.0, &planning.request.inputs.kubeadm, false)?;
         let options = Options {

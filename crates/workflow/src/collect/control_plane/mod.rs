@@ -29,7 +29,7 @@ use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_pki::inspect::{CertificateFacts, covers};
 use etcdha_planner::commands::apply::facts::named_server;
-use etcdha_planner::commands::frontend::files::{HEALTH, config_path};
+use etcdha_planner::frontend_files::{HEALTH, config_path};
 use futures_util::future::{join_all, try_join_all};
 use jiff::Timestamp;
 

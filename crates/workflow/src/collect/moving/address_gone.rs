@@ -13,8 +13,8 @@ use etcdha_model::etcd::{ClusterError, Rejection};
 use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{Host, MemberId, MemberSpec, RefusalId};
 use etcdha_pki::CertificateAuthority;
-use etcdha_planner::commands::frontend::files::{CONFIG_DIR, CONFIG_FILE};
 use etcdha_planner::commands::update::no_ca;
+use etcdha_planner::frontend_files::{CONFIG_DIR, CONFIG_FILE};
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 use jiff::Timestamp;
 

@@ -6,7 +6,7 @@ use etcdha_balancer::controller;
 use etcdha_host::Hosts;
 use etcdha_host::node::Process;
 use etcdha_model::{Refusal, RefusalId};
-use etcdha_planner::commands::frontend::files::HEALTH;
+use etcdha_planner::frontend_files::HEALTH;
 use tokio::time::{Instant, sleep};
 
 use crate::hosts::files::operator_node;

@@ -17,11 +17,9 @@ use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{
     ClusterSpec, Drains, Frontend, NodeName, RealServer, VirtualService, decode_text,
 };
-use etcdha_planner::commands::frontend::files::{
-    CONFIG_DIR, FrontendKind, HEALTH, HOSTS, STATE_DIR, all_paths, config_path, unit_path,
-};
-use etcdha_planner::commands::frontend::install::{
-    InstallRequest, UNIT, cloud_init_template, kind_on,
+use etcdha_planner::commands::frontend::install::{InstallRequest, cloud_init_template, kind_on};
+use etcdha_planner::frontend_files::{
+    CONFIG_DIR, FrontendKind, HEALTH, HOSTS, STATE_DIR, UNIT, all_paths, config_path, unit_path,
 };
 use etcdha_steps::KUBELET_CONF;
 
@@ -51,16 +49,16 @@ pub fn observe(spec: &Cluster, request: &InstallRequest) -> Result<Vec<FrontEndH
     });
     let hosts: Vec<_> = hosts.into_iter().flatten().collect();
     let nodes = parallel_map(&hosts, observe_node).into_iter();
-    let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+    let mut nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+    if !spec.etcd.service.manage {
+        nodes.iter_mut().for_each(|node| node.unit = None);
+    }
     let is_any_serving = nodes.iter().any(|node| node.serves);
     let completed = parallel_map(hosts.iter().zip(&nodes), |(host, node)| {
         let kind = kind_on(request, node, &nodes);
         let mut node = node.clone();
         if !is_any_serving && hosts.len() < spec.members.len() {
             node.reaches_apiserver = first_master_reaches_another(spec, host)?;
-        }
-        if !spec.etcd.service.manage {
-            node.unit = None;
         }
         if kind == FrontendKind::Unit && is_selected(&node.name) {
             let unit = node.files.get(&unit_path());

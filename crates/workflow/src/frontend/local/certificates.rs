@@ -12,7 +12,7 @@ use etcdha_host::{Hosts, files, tls_probe};
 use etcdha_manifest::frontend::hosts::names_of;
 use etcdha_model::{Frontend, Host, ServiceKey, Severity};
 use etcdha_pki::inspect::{AlternativeNames, CertificateFacts};
-use etcdha_planner::commands::frontend::files::HOSTS;
+use etcdha_planner::frontend_files::HOSTS;
 use tokio::task::JoinSet;
 
 use super::check::Finding;

@@ -10,10 +10,10 @@ use etcdha_clients::apiserver::{ApiAccess, ApiError, Credentials, config_map_ent
 use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{ApiserverUrl, Frontend, Host};
-use etcdha_planner::commands::frontend::files::config_path;
 use etcdha_planner::commands::frontend::published::{
     copy_path, keep_servers, render_copy, with_copy, with_servers,
 };
+use etcdha_planner::frontend_files::config_path;
 use etcdha_steps::PublishFrontend;
 
 use super::drains::servers;

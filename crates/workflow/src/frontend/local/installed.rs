@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use etcdha_host::stat;
-use etcdha_planner::commands::frontend::files::{pod_path, unit_path};
+use etcdha_planner::frontend_files::{pod_path, unit_path};
 
 /// Returns the static pod manifest or unit that starts the controller here, if one is installed.
 /// Skips files that this user can't see.

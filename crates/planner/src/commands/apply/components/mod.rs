@@ -26,7 +26,7 @@ use etcdha_steps::{
 use crate::Planning;
 use crate::guards::known::{require, require_cluster, require_nodes};
 use crate::request::NodesRequest;
-use crate::rolling::{Rolling, Situation, Surroundings};
+use crate::rolling::{Policy, Rolling, Situation, Surroundings};
 use edit::Turn;
 
 /// The longest wait for a restarted component, in seconds. The API may be down meanwhile.
@@ -239,7 +239,12 @@ fn take_turns(
     let (spec, view) = require_cluster(inventory)?;
     let deadline_seconds = request.wait_seconds.min(START_TIMEOUT);
     let surroundings = Surroundings::of(inventory, deadline_seconds)?;
-    let mut rolling = Rolling::new(Situation::new(spec, view, &surroundings), request.restarts)?;
+    let policy = Policy {
+        allow_quorum_risk: request.allows_pause,
+        is_reviewed: request.is_reviewed,
+        ..Policy::default()
+    };
+    let mut rolling = Rolling::new(Situation::new(spec, view, &surroundings), policy)?;
     for turn in turns {
         let ConfiguredComponent {
             facts, processes, ..

@@ -85,6 +85,7 @@ pub(super) fn of_running(spec: &ClusterSpec, inventory: &Inventory) -> Vec<Diffe
         &Vec::from_iter(healthy.iter().map(|it| it.1)),
     ));
     found.extend(members.all.iter().filter_map(|it| name(spec, it)));
+    found.extend(members.topology(inventory));
     found.extend(members.release());
     found.extend(members.metrics_port());
     found.extend(members.resources());
@@ -205,6 +206,23 @@ impl Members<'_> {
             }
         }
         found
+    }
+
+    /// With `topology: external` and no roles, a file declares a plain etcd. Its new members would be
+    /// services, beside kubeadm's static pods.
+    fn topology(&self, inventory: &Inventory) -> Option<Difference> {
+        let spec = self.spec;
+        if spec.control_planes().next().is_some() || spec.etcd.static_pod {
+            return None;
+        }
+        let masters = inventory.node_setup.master_settings.known()?;
+        self.shared("topology", |member, _| {
+            let is_master = masters
+                .iter()
+                .any(|it| it.node == member.declared.name && it.port.is_some());
+            let is_stacked = is_master && member.setup.unit.is_none();
+            is_stacked.then(|| member.found("a stacked member beside its apiserver", false))
+        })
     }
 
     /// An upgrade brings the image and the program of the file with it.

@@ -8,8 +8,7 @@ use etcdha_manifest::frontend_job;
 use etcdha_model::{Frontend, Refusal, RefusalId};
 use etcdha_steps::{Action, SetService, StopService};
 
-use super::node_files::{UNIT, is_hosts_file};
-use crate::commands::frontend::files::{CONFIG_DIR, CONFIG_FILE, HOSTS, NodeFile};
+use crate::frontend_files::{CONFIG_DIR, CONFIG_FILE, HOSTS, NodeFile, UNIT, is_hosts_file};
 
 /// The edit of `/etc/hosts`, for that file or for its template.
 pub(super) fn at_path(file: NodeFile, path: &Path) -> NodeFile {

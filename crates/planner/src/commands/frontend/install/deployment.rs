@@ -4,7 +4,7 @@ use etcdha_inventory::node_setup::FrontEndHost;
 use etcdha_manifest::frontend_job;
 
 use super::InstallRequest;
-use crate::commands::frontend::files::{FrontendKind, IMAGE, pod_path, unit_path};
+use crate::frontend_files::{FrontendKind, IMAGE, pod_path, unit_path};
 
 /// The images of `scripts/image`, which follow etcdha's release.
 const OWN_IMAGES: &str = "localhost/etcdha:";
@@ -14,7 +14,7 @@ const OWN_IMAGES: &str = "localhost/etcdha:";
 pub(super) struct Deployment {
     pub(super) kind: FrontendKind,
     pub(super) image: String,
-    /// True if it is a pod only because neither a flag nor a node says what it should be.
+    /// True if it is a pod only because no flag or node names a kind, and etcdha can't start units.
     is_pod_by_default: bool,
 }
 
@@ -29,6 +29,9 @@ impl Deployment {
         let installed = nodes().find_map(installed_pod).map(|(image, _)| image);
         let installed = installed.filter(|image| !image.starts_with(OWN_IMAGES));
         let image = request.image.clone().or(installed);
+        // A unit needs no image, so it is the default wherever etcdha can start it.
+        let can_start_units = all.iter().all(|node| node.unit.is_some());
+        let kind = kind.or((image.is_none() && can_start_units).then_some(FrontendKind::Unit));
         Self {
             is_pod_by_default: kind.is_none() && image.is_none(),
             kind: kind.unwrap_or(FrontendKind::Pod),

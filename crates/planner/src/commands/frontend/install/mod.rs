@@ -20,12 +20,12 @@ use std::path::PathBuf;
 
 pub use deployment::kind_on;
 use etcdha_model::{ClusterSpec, NodeName};
-pub use node_files::{UNIT, cloud_init_template, is_hosts_file, with_own_file};
+pub use node_files::{cloud_init_template, with_own_file};
 pub use plan::plan;
 pub(crate) use plan::plan_with_ca;
 pub use remove::{clean, plan as plan_removal};
 
-use super::files::FrontendKind;
+use crate::frontend_files::FrontendKind;
 
 /// The operator's options.
 #[derive(Clone, Debug)]

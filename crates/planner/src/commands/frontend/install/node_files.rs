@@ -6,10 +6,7 @@ use etcdha_inventory::node_setup::FrontEndHost;
 use etcdha_model::{ClusterSpec, Frontend, MemberSpec};
 
 use super::InstallRequest;
-use crate::commands::frontend::files::{CONFIG_DIR, CONFIG_FILE, HOSTS};
-
-/// The unit's name, without its suffix.
-pub const UNIT: &str = "etcdha-frontend";
+use crate::frontend_files::{CONFIG_DIR, CONFIG_FILE, is_template};
 
 /// Returns the declared front end plus the services in the node's own file: a virtual address that
 /// was dropped from the cluster file is still in the kernel.
@@ -34,18 +31,6 @@ pub fn cloud_init_template(hosts: &[u8]) -> Option<PathBuf> {
     let text = String::from_utf8_lossy(hosts);
     let mut words = text.split_whitespace().map(Path::new);
     words.find(|it| is_template(it)).map(Path::to_owned)
-}
-
-fn is_template(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    path.parent() == Some(Path::new("/etc/cloud/templates"))
-        && name.starts_with("hosts.")
-        && name.ends_with(".tmpl")
-}
-
-/// True for `/etc/hosts` and its template, which both get the endpoint's name.
-pub fn is_hosts_file(path: &Path) -> bool {
-    path == Path::new(HOSTS) || is_template(path)
 }
 
 /// Returns the selected nodes.

@@ -15,11 +15,10 @@ use etcdha_steps::{
 use super::InstallRequest;
 use super::actions::{at_path, hosts_unusable, is_ours, set_unit, stop_unit};
 use super::deployment::Deployment;
-use super::node_files::{UNIT, is_hosts_file, own_file};
-use crate::commands::frontend;
-use crate::commands::frontend::files::{
-    BINARY_IN_IMAGE, CONFIG_DIR, CONFIG_FILE, FrontendKind, HOSTS, NodeFile, NodeRequest,
-    is_first_master, pod_path, resolves_to_self, unit_path,
+use super::node_files::own_file;
+use crate::frontend_files::{
+    self, BINARY_IN_IMAGE, CONFIG_DIR, CONFIG_FILE, FrontendKind, HOSTS, NodeFile, NodeRequest,
+    UNIT, is_first_master, is_hosts_file, pod_path, resolves_to_self, unit_path,
 };
 
 /// Longest wait for a unit to run, in seconds.
@@ -60,7 +59,7 @@ impl NodeRole {
         let is_running = node.reaches_apiserver || all.iter().any(|other| other.serves);
         let bootstraps = is_first_master(spec, member) && !is_running;
         let resolves_to_self = resolves_to_self(spec, member, node.serves || bootstraps);
-        let controller_files = [pod_path(), unit_path(), frontend::files::config_path()];
+        let controller_files = [pod_path(), unit_path(), frontend_files::config_path()];
         let was_installed = controller_files
             .iter()
             .any(|path| node.files.contains_key(path));
@@ -200,7 +199,7 @@ impl NodePlanner<'_> {
     }
 
     fn files(&self) -> Result<Vec<NodeFile>, Refusal> {
-        frontend::files::files(&self.node_request()).map_err(|error| {
+        frontend_files::files(&self.node_request()).map_err(|error| {
             let fix = "correct --image or --binary";
             Refusal::new(RefusalId::FrontEndUnrenderable, error.to_string(), fix)
         })
@@ -254,7 +253,7 @@ impl NodePlanner<'_> {
         let before = self.node.files.get(&config);
         let before = before.and_then(|found| String::from_utf8(found.bytes.clone()).ok());
         let readable = before.filter(|text| Frontend::parse(text).is_ok());
-        let after = frontend::files::node_frontend(&self.node_request());
+        let after = frontend_files::node_frontend(&self.node_request());
         let after = without_drained(after, &kernel_facts.drains).render();
         Some(self.step(Action::SetKernel(SetKernel {
             before: readable,
@@ -283,7 +282,7 @@ impl NodePlanner<'_> {
 
     fn name(&self) -> Result<Vec<Step>, Refusal> {
         let names =
-            frontend::files::names(&self.request.spec, self.member, self.role.resolves_to_self);
+            frontend_files::names(&self.request.spec, self.member, self.role.resolves_to_self);
         let empty = Vec::new();
         let found = self.node.files.get(Path::new(HOSTS));
         let found = found.map_or(&empty, |found| &found.bytes);
@@ -292,11 +291,11 @@ impl NodePlanner<'_> {
             if !self.request.may_take_name {
                 return Ok(text.to_owned());
             }
-            frontend::files::without_masters_lines(&self.request.spec, text, &names)
+            frontend_files::without_masters_lines(&self.request.spec, text, &names)
                 .map_err(broken_block)
         };
         let found = &freed(found)?;
-        if let Some(refusal) = frontend::files::name_conflict(
+        if let Some(refusal) = frontend_files::name_conflict(
             hosts::BlockKind::Frontend,
             &self.node.name,
             found,
@@ -309,11 +308,11 @@ impl NodePlanner<'_> {
         if names.is_empty() && !self.node.files.contains_key(Path::new(HOSTS)) {
             return Ok(Vec::new());
         }
-        let file = frontend::files::hosts(found, &names).map_err(broken_block)?;
+        let file = frontend_files::hosts(found, &names).map_err(broken_block)?;
         let mut steps = Vec::from_iter(self.write(&file)?);
         for (path, template) in &self.node.files {
             if is_hosts_file(path) && *path != file.path {
-                let file = frontend::files::hosts(&freed(&template.bytes)?, &names)
+                let file = frontend_files::hosts(&freed(&template.bytes)?, &names)
                     .map_err(broken_block)?;
                 steps.extend(self.write(&at_path(file, path))?);
             }

@@ -11,7 +11,7 @@ use super::deployment::Deployment;
 use super::node_files::selected_nodes;
 use super::node_plan::{NodePlanner, NodeRole};
 use super::preflight::{ensure_distinct_roots, select_ca};
-use crate::commands::frontend;
+use crate::frontend_files;
 
 /// Plans what is missing, or refuses.
 ///
@@ -39,7 +39,7 @@ pub(crate) fn plan_with_ca(
         let fix = format!("set frontend.vip, such as {}", etcdha_model::DEFAULT_VIP);
         return Err(Refusal::new(RefusalId::NoServices, what, fix));
     }
-    if let Some(refusal) = frontend::files::port_differs(&request.spec) {
+    if let Some(refusal) = frontend_files::port_differs(&request.spec) {
         return Err(refusal);
     }
     let selected = selected_nodes(request, nodes);

@@ -12,11 +12,10 @@ use etcdha_steps::{Action, FileExpectation, Plan, RemoveDir, SetKernel, Step, Wr
 
 use super::InstallRequest;
 use super::actions::{at_path, hosts_unusable, is_ours, stop_unit};
-use super::node_files::{is_hosts_file, selected_nodes, with_own_file};
+use super::node_files::{selected_nodes, with_own_file};
 use super::preflight::ensure_distinct_roots;
-use crate::commands::frontend;
-use crate::commands::frontend::files::{
-    CONFIG_DIR, HOSTS, STATE_DIR, all_paths, config_path, unit_path,
+use crate::frontend_files::{
+    self, CONFIG_DIR, HOSTS, STATE_DIR, all_paths, config_path, is_hosts_file, unit_path,
 };
 
 /// Plans the removal; nodes in reverse order.
@@ -181,7 +180,7 @@ fn node_steps(
             .map_err(broken_block)?
             .is_some()
         {
-            let file = frontend::files::hosts(&found.bytes, &[]).map_err(broken_block)?;
+            let file = frontend_files::hosts(&found.bytes, &[]).map_err(broken_block)?;
             let file = at_path(file, path);
             add(Action::WriteFile(WriteFile {
                 what: file.what,

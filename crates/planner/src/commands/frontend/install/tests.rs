@@ -9,7 +9,7 @@ use etcdha_model::{ClusterSpec, Drains, Frontend, Refusal};
 use etcdha_steps::{Action, InstallProgram, Plan};
 
 use super::*;
-use crate::commands::frontend::files::HOSTS;
+use crate::frontend_files::HOSTS;
 
 const CLUSTER: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\netcd: {version: 3.5.16}\n\
     apiserver: {controlPlaneEndpoint: 'api.example:6443'}\nfrontend: {vip: 169.254.247.1}\nmembers:\n\
@@ -450,7 +450,7 @@ fn a_node_keeps_its_weights_and_times_when_the_masters_change() {
     (own.probe.fall, own.probe.path) = (5, "/livez".to_owned());
     let service = own.services.values_mut().next().unwrap();
     service.servers.first_entry().unwrap().get_mut().weight = 7;
-    let path = crate::commands::frontend::files::config_path();
+    let path = crate::frontend_files::config_path();
     nodes[3].files.insert(path, found(&own.render()));
     let again = plan(&request, &nodes, None).unwrap();
     assert!(again.is_empty(), "{}", shown(&again));
@@ -481,4 +481,17 @@ fn only_a_pod_that_nobody_has_asked_for_gets_a_warning_about_its_image() {
     assert_eq!(warnings(None, None), 1);
     assert_eq!(warnings(Some(FrontendKind::Pod), None), 0);
     assert_eq!(warnings(None, Some("registry.example/etcdha:7")), 0);
+}
+
+#[test]
+fn the_first_installation_is_a_unit_if_etcdha_can_start_units_and_no_image_is_named() {
+    let mut request = request();
+    let mut nodes = nodes(&request);
+    assert_eq!(kind_on(&request, &nodes[3], &nodes), FrontendKind::Pod);
+    for node in &mut nodes {
+        node.unit = Some(UnitFacts { is_on: false });
+    }
+    assert_eq!(kind_on(&request, &nodes[3], &nodes), FrontendKind::Unit);
+    request.image = Some("registry.example/etcdha:7".to_owned());
+    assert_eq!(kind_on(&request, &nodes[3], &nodes), FrontendKind::Pod);
 }

@@ -13,8 +13,8 @@ use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
 use etcdha_inventory::programs::{BACKUP_JOB, FRONT_END};
 use etcdha_manifest::kubeadm::component::flag_values;
 use etcdha_model::{Frontend, decode_text, file_text};
-use etcdha_planner::commands::frontend::files::{CONFIG_DIR, config_path, unit_path};
 use etcdha_planner::commands::schedule::{FOLLOWER, SERVICE, TIMER, follower_link, timer_link};
+use etcdha_planner::frontend_files::{CONFIG_DIR, config_path, unit_path};
 
 use super::Listing;
 use crate::collect::health::contents;

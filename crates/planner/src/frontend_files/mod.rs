@@ -7,6 +7,22 @@
 mod hosts;
 mod kernel;
 mod proxies;
+
+/// The unit's name, without its suffix.
+pub const UNIT: &str = "etcdha-frontend";
+
+/// True for `/etc/hosts` and its template, which both get the endpoint's name.
+pub fn is_hosts_file(path: &Path) -> bool {
+    path == Path::new(HOSTS) || is_template(path)
+}
+
+pub fn is_template(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    path.parent() == Some(Path::new("/etc/cloud/templates"))
+        && name.starts_with("hosts.")
+        && name.ends_with(".tmpl")
+}
+
 #[cfg(test)]
 mod tests;
 
