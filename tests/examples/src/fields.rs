@@ -94,8 +94,8 @@ impl Case {
     }
 }
 
-/// `[]` in a path stands for the first entry of a list.
-fn edited(file: &Value, path: &str, value: Option<&Value>) -> Value {
+/// Returns the file with a field set, or without it. `[]` in a path stands for the first entry of a list.
+pub fn edited(file: &Value, path: &str, value: Option<&Value>) -> Value {
     let mut file = file.clone();
     let mut keys = Vec::from_iter(path.split('.'));
     let last = keys.pop().unwrap();
