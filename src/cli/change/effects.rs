@@ -208,6 +208,7 @@ fn irreversible(steps: &[Step]) -> Vec<String> {
             }
             Action::RemoveMember(_) | Action::RetireMember(_) => "removing etcd from {names}",
             Action::KubeadmReset(_) | Action::CleanFrontend(_) => "resetting {names}",
+            Action::DeleteNode(delete) if delete.saves_labels => "replacing the Nodes of {names}",
             Action::DeleteNode(_) => "deleting the Nodes of {names}, with their labels",
             Action::SetKubeadmState(_) | Action::WaitPublished(_) => {
                 "etcd's --initial-cluster-state=existing"

@@ -10,6 +10,7 @@ use etcdha_testbed::kubernetes::{Api, ApiClients, FailedWrite, outside_leader_mo
 use etcdha_testbed::{BedConfig, Host, wait};
 
 use super::NAMES;
+use super::prediction::Prediction;
 use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::member_add::run::StepEvent;
@@ -66,6 +67,8 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
         "{advice}"
     );
 
+    let label = words("label node m1 rack=a topology.kubernetes.io/zone=b");
+    masters.kubectl("m2").run(&label).unwrap();
     reinstall(m1);
     let advice = masters.run_expecting(5, &["status"]).stdout;
     assert!(
@@ -73,10 +76,17 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
         "{advice}"
     );
     let apply = Guide::read("emergency/master-died.md").confirmed("apply");
+    let prediction = Prediction::of_apply(masters);
     let output = masters.run_expecting(0, &words(&apply)).stdout;
+    prediction.assert_came_true(masters, &output);
     let result = "with 3 of 3 members healthy and 3 of 3 apiservers ready.";
     assert!(output.contains(result), "{output}");
     is_complete(masters);
+    let labelled = words("get nodes -o name -l rack=a,topology.kubernetes.io/zone=b");
+    assert_eq!(
+        masters.kubectl("m2").run(&labelled).unwrap().stdout.trim(),
+        "node/m1"
+    );
 
     masters.run_expecting(0, &["reset", "w2", "--yes"]);
     assert!(masters.kubectl("m2").get_json(&["node", "w2"]).is_err());
@@ -196,7 +206,9 @@ fn joins_by_itself(masters: &Masters, name: &str) {
 fn follows_and_leaves(masters: &Masters, name: &str, expected: &[&str]) {
     let worker = masters.host(name);
     let follows = || {
-        let status = worker.check(&[binary(), "frontend", "status"])?.stdout;
+        let status = worker
+            .check(&["/root/etcdha", "frontend", "status"])?
+            .stdout;
         for master in ["m1", "m2", "m3", "m4"] {
             let is_listed = status.contains(&format!("{}:6443", masters.host(master).address()));
             anyhow::ensure!(is_listed == expected.contains(&master), "{status}");
@@ -225,6 +237,7 @@ fn no_write_to_the_first_master_fails_during_apply(masters: &Masters) {
     let server = format!("--server=https://{}:6443", m1.address());
     let kubelet = read(m1, "/etc/kubernetes/kubelet.conf");
     let line = Guide::read("start/one-to-three.md").confirmed("apply");
+    let prediction = Prediction::of_apply(masters);
     std::thread::scope(|scope| {
         let apply = scope.spawn(|| masters.run_expecting(0, &words(&line)));
         let (mut failed, mut slowest) = (Vec::new(), Duration::ZERO);
@@ -245,6 +258,7 @@ fn no_write_to_the_first_master_fails_during_apply(masters: &Masters) {
             output.stdout, output.stderr
         );
         assert_eq!(outside_leader_moves(&failed, m1).unwrap(), []);
+        prediction.assert_came_true(masters, &output.stdout);
     });
     assert!(read(m1, "/etc/kubernetes/manifests/etcd.yaml").contains("state=existing"));
     assert!(read(m1, "/etc/kubernetes/kubelet.conf") == kubelet);

@@ -1,6 +1,7 @@
 //! Control planes of three masters on real Kubernetes. Each takes minutes, so `tests/tiers` leaves
 //! most of them to `scripts/soak`, and limits how many run at a time.
 
+mod applied_fields;
 pub(crate) mod apply;
 mod bare;
 mod components;
@@ -18,6 +19,7 @@ mod least_loss;
 mod lost_files;
 mod maintenance;
 mod other_releases;
+mod prediction;
 mod repoint;
 mod restore;
 mod total_loss;

@@ -25,6 +25,7 @@ mod probes;
 mod process;
 mod removals;
 mod repeat;
+mod saved_labels;
 mod scheduling;
 
 pub use access::{ApiAccess, Credentials};
@@ -49,4 +50,5 @@ pub use probes::{kubernetes_service_addresses, reaches_kubelet, reads_secrets};
 pub use process::RunningApiserver;
 pub use removals::{read_removals, removal_beginning_now, store_removal};
 pub use repeat::with_quick_reads;
+pub use saved_labels::{nodes_with_saved_labels, restore_labels, save_labels};
 pub use scheduling::{has_stopped_reporting, nodes_that_take, some_nodes_that_take};

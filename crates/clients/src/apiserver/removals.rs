@@ -7,29 +7,19 @@ use std::collections::BTreeMap;
 
 use etcdha_host::http::request::HttpRequest;
 use etcdha_model::MemberId;
-use etcdha_model::kubernetes::{NodeRemoval, config_map_path};
+use etcdha_model::kubernetes::NodeRemoval;
 use jiff::Timestamp;
 use serde_json::json;
 
 use super::access::ApiAccess;
+use super::config_map::{config_map_entries, store_config_map_entry};
 use super::error::ApiError;
 
 const CONFIG_MAP: &str = "etcdha-removed-nodes";
 
 /// Reads all removals, by the node's name in the cluster file.
 pub async fn read_removals(access: &ApiAccess) -> Result<BTreeMap<String, NodeRemoval>, ApiError> {
-    let path = config_map_path("kube-system", CONFIG_MAP);
-    let object = access.object(&path).await?.unwrap_or_default();
-    let entries = object["data"].as_object().into_iter().flatten();
-    let entries = entries.map(|(name, text)| {
-        let removal = serde_json::from_str(text.as_str().unwrap_or_default());
-        let removal = removal.map_err(|error| ApiError::Unreadable {
-            request: format!("GET {path}"),
-            reason: format!("{name}: {error}"),
-        })?;
-        Ok((name.clone(), removal))
-    });
-    entries.collect()
+    config_map_entries(access, CONFIG_MAP).await
 }
 
 /// Returns a removal that begins now. The cluster's clock counts, because it also dates the
@@ -50,15 +40,11 @@ pub async fn store_removal(
     name: &str,
     removal: Option<NodeRemoval>,
 ) -> Result<(), ApiError> {
-    let data = json!({name: removal.map(|removal| json!(removal).to_string())});
-    let path = config_map_path("kube-system", CONFIG_MAP);
-    match access.patch(&path, &json!({"data": data})).await {
-        Err(error) if error.status() == Some(404) && removal.is_none() => Ok(()),
-        Err(error) if error.status() == Some(404) => {
-            let object = json!({"metadata": {"name": CONFIG_MAP}, "data": data});
-            let collection = "/api/v1/namespaces/kube-system/configmaps";
-            access.create(collection, &object).await
-        }
-        result => result,
-    }
+    store_config_map_entry(
+        access,
+        CONFIG_MAP,
+        name,
+        removal.map(|removal| json!(removal)),
+    )
+    .await
 }

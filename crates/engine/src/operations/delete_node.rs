@@ -1,5 +1,6 @@
 //! Runs the step [`DeleteNode`].
 
+use etcdha_clients::apiserver::save_labels;
 use etcdha_host::stat;
 use etcdha_steps::{DeleteNode, KUBELET_CONF, Outcome, Target};
 
@@ -26,7 +27,11 @@ impl Operation for DeleteNode {
                 found: KUBELET_CONF.into(),
             });
         }
-        api_access(&self.api, context)?.delete(&self.path()).await?;
+        let access = api_access(&self.api, context)?;
+        if self.saves_labels {
+            save_labels(&access, &self.name).await?;
+        }
+        access.delete(&self.path()).await?;
         Ok(Outcome::Plain)
     }
 

@@ -71,6 +71,7 @@ mod repoint_apiserver;
 mod restart_member;
 mod restart_program;
 pub(super) mod restore_data_dir;
+mod restore_labels;
 mod restore_mark;
 mod resume_program;
 mod retire_member;

@@ -45,6 +45,8 @@ pub struct ClusterNodes {
     pub other_nodes: Vec<ListedNode>,
     /// True if an earlier run has left a token.
     pub has_tokens: bool,
+    /// The Nodes whose labels an earlier run has saved, and not put back yet.
+    pub saved_labels: Vec<String>,
     /// The masters and workers that can be reached.
     pub nodes: Vec<NodeFacts>,
     /// The hosts of etcd that can be reached, and whether each was set up.

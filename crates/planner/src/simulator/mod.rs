@@ -205,8 +205,12 @@ impl Simulator {
             }
             Action::KubeadmReset(_) => nodes::reset(inventory, on),
             Action::DeleteNode(delete) => {
+                nodes::set_saved_labels(inventory, &delete.name, delete.saves_labels);
                 nodes::delete(inventory, &delete.name);
                 rebuilding::delete_node(inventory, &delete.name);
+            }
+            Action::RestoreLabels(restore) => {
+                nodes::set_saved_labels(inventory, &restore.name, false);
             }
             Action::DeleteTokens(_) => nodes::delete_tokens(inventory),
             Action::StageData(stage) => restoring::stage(inventory, on, stage),

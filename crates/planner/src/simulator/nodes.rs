@@ -43,6 +43,15 @@ pub(super) fn delete_tokens(inventory: &mut Inventory) {
     }
 }
 
+pub(super) fn set_saved_labels(inventory: &mut Inventory, node: &str, are_saved: bool) {
+    if let Some(facts) = inventory.nodes.known_mut() {
+        facts.saved_labels.retain(|name| name != node);
+        facts
+            .saved_labels
+            .extend(are_saved.then(|| node.to_owned()));
+    }
+}
+
 pub(super) fn delete(inventory: &mut Inventory, name: &str) {
     if let Some(facts) = inventory.nodes.known_mut() {
         let present = facts.nodes.iter_mut().map(|node| &mut node.listed);

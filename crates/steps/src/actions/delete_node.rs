@@ -13,6 +13,9 @@ pub struct DeleteNode {
     /// The apiserver to use.
     pub api: ApiClient,
     pub name: String,
+    /// True if the host joins again, so that the labels are saved for [`super::RestoreLabels`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub saves_labels: bool,
 }
 
 impl fmt::Display for DeleteNode {
@@ -29,6 +32,11 @@ impl DeleteNode {
 
 impl Description for DeleteNode {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Irreversible("its labels are lost".into())
+        let lost = if self.saves_labels {
+            "its taints and annotations are lost"
+        } else {
+            "its labels are lost"
+        };
+        Reversibility::Irreversible(lost.into())
     }
 }

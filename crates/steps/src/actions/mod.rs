@@ -70,6 +70,7 @@ mod repoint_apiserver;
 mod restart_member;
 mod restart_program;
 mod restore_data_dir;
+mod restore_labels;
 mod restore_mark;
 mod resume_program;
 mod retire_member;
@@ -189,6 +190,7 @@ pub use repoint_apiserver::Repoint;
 pub use restart_member::RestartMember;
 pub use restart_program::{RestartProgram, Starter};
 pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, TargetDir};
+pub use restore_labels::RestoreLabels;
 pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
 pub use resume_program::ResumeProgram;
 pub use retire_member::{REMOVED, RetireMember, Supervisor};
@@ -449,6 +451,8 @@ actions! {
     KubeadmReset(KubeadmReset),
     /// Deletes the Node object of a host that has no kubelet any more.
     DeleteNode(DeleteNode),
+    /// Gives the new Node of a reinstalled host the labels of its old one.
+    RestoreLabels(RestoreLabels),
     /// Ends the leadership of a lost master's controller manager and scheduler.
     ReleaseLeadership(ReleaseLeadership),
     /// Records in the cluster that an entry with `state: absent` takes effect.

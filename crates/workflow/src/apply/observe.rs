@@ -1,5 +1,6 @@
 //! Collects the facts for `apply` from Kubernetes and the hosts. Read-only.
 
+use etcdha_clients::apiserver::nodes_with_saved_labels;
 use std::path::Path;
 use std::time::Duration;
 
@@ -52,16 +53,24 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
     let (source, api, access) = find_source(spec, &members, request.access.timeout).await?;
     let addons = config_map_path("kube-system", ApplyAddon::RECORD);
     let [namespace, name, key] = PublishFrontend::LOCATION;
-    let (config, listed, (config_maps, kube_proxy), addons, has_tokens, published_frontend) =
-        tokio::try_join!(
-            KubeadmConfigMap::read(&access),
-            list_nodes(&access),
-            config_maps(&access),
-            access.object(&addons),
-            BootstrapToken::any_exists(&access),
-            config_map_entry(&access, namespace, name, key),
-        )
-        .map_err(|error| no_apiserver(&[error.to_string()]))?;
+    let (
+        config,
+        listed,
+        (config_maps, kube_proxy),
+        addons,
+        has_tokens,
+        saved_labels,
+        published_frontend,
+    ) = tokio::try_join!(
+        KubeadmConfigMap::read(&access),
+        list_nodes(&access),
+        config_maps(&access),
+        access.object(&addons),
+        BootstrapToken::any_exists(&access),
+        nodes_with_saved_labels(&access),
+        config_map_entry(&access, namespace, name, key),
+    )
+    .map_err(|error| no_apiserver(&[error.to_string()]))?;
     let mut kubeadm = kubeadm(spec, &api, config.as_ref().map(KubeadmConfigMap::text))?;
     if let Some(live) = &kubeadm.endpoint
         && kubeadm.endpoint != shared_endpoint(spec)
@@ -97,6 +106,7 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
         etcd_hosts: etcd_hosts(spec, &members)?,
         other_nodes,
         has_tokens,
+        saved_labels,
         published_frontend,
         nodes,
     })

@@ -67,6 +67,7 @@ fn departure(node: &str) -> [Plan; 2] {
     let delete = Action::DeleteNode(DeleteNode {
         api: api(),
         name: format!("{node}.example"),
+        saves_labels: false,
     });
     [
         phase("drain a node", [Step::new("m1", drain)]),

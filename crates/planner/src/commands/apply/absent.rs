@@ -117,6 +117,7 @@ pub fn delete_nodes(facts: &ClusterNodes) -> Vec<Step> {
 
 pub fn delete_node(facts: &ClusterNodes, absent: &AbsentFacts) -> Option<Action> {
     Some(Action::DeleteNode(DeleteNode {
+        saves_labels: false,
         api: facts.api.clone(),
         name: absent.listed.as_ref()?.name.clone(),
     }))

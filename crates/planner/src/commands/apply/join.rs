@@ -13,8 +13,8 @@ use etcdha_manifest::kubeadm::{JoinConfig, NewMaster, render_join};
 use etcdha_model::{ClusterSpec, Topology};
 use etcdha_steps::{
     Action, AllowKubeletAccess, ApiClient, CopyFromMaster, DeleteNode, DeleteTokens, InitFiles,
-    InitPart, JoinPart, KubeadmInit, KubeadmJoin, MarkMaster, PullImage, Step, Target, Transient,
-    WaitComponent,
+    InitPart, JoinPart, KubeadmInit, KubeadmJoin, MarkMaster, PullImage, RestoreLabels, Step,
+    Target, Transient, WaitComponent,
 };
 
 use super::clients;
@@ -169,12 +169,27 @@ pub fn nodes(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<Step
             let name = old.name.clone();
             Step::new(
                 &node.member.name,
-                Action::DeleteNode(DeleteNode { api, name }),
+                Action::DeleteNode(DeleteNode {
+                    api,
+                    name,
+                    saves_labels: true,
+                }),
             )
             .independent()
         }));
     }
     steps.extend(bare().map(|node| kubeadm(request, facts, node, JoinPart::Node).independent()));
+    for node in &facts.nodes {
+        let name = node.node_name().to_owned();
+        let is_reinstalled = !node.has_joined() && node.listed.is_some();
+        if is_reinstalled || facts.saved_labels.contains(&name) {
+            let api = facts.api.clone();
+            steps.push(Step::new(
+                &node.member.name,
+                Action::RestoreLabels(RestoreLabels { api, name }),
+            ));
+        }
+    }
     if facts.has_tokens {
         let api = facts.api.clone();
         let action = Action::DeleteTokens(DeleteTokens { api });

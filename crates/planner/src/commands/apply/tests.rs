@@ -115,6 +115,7 @@ pub(crate) fn stock() -> ClusterNodes {
         etcd_hosts: Vec::new(),
         other_nodes: Vec::new(),
         has_tokens: false,
+        saved_labels: Vec::new(),
         published_frontend: None,
         absent: Vec::new(),
         nodes,

@@ -201,6 +201,7 @@ fn a_reinstalled_master_is_replaced_wherever_a_run_is_killed() {
         let view = end.etcd.known().unwrap();
         assert_eq!(view.voters().filter(|voter| voter.is_healthy()).count(), 3);
         assert_eq!(view.members.len(), 3);
+        assert_eq!(end.nodes.known().unwrap().saved_labels, [""; 0]);
         assert!(
             end.nodes
                 .known()

@@ -149,6 +149,7 @@ pub(crate) fn expected_facts(
         addons: Value::Null,
         other_nodes: Vec::new(),
         has_tokens: false,
+        saved_labels: Vec::new(),
         published_frontend: None,
         nodes,
         etcd_hosts: etcd_hosts(spec, &preflight::reachable(spec))?,

@@ -66,6 +66,7 @@ pub(super) fn replace_masters(
         let delete = DeleteNode {
             api: api.clone(),
             name: node.name.clone(),
+            saves_labels: false,
         };
         steps.push(Step::new(Target::Cluster, Action::DeleteNode(delete)));
     }
