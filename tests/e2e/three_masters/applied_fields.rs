@@ -11,7 +11,7 @@ use etcdha_model::yaml;
 use serde_json::Value;
 
 use super::apply::read;
-use super::bare::bare;
+use super::bare::{bare, declare};
 use crate::guide::words;
 use crate::kubernetes::masters::Masters;
 use crate::snapshot::store_server::{KEY_ID, SECRET, StoreServer};
@@ -21,6 +21,10 @@ const TABLE: &str = include_str!("applied_fields.yaml");
 
 /// This needs the image of a second release. The tests of upgrades apply it.
 const LEFT_OUT: &str = "etcd.version";
+
+const NODES: [&str; 2] = ["m1", "w1"];
+const ENDPOINT: &str =
+    "apiserver: {controlPlaneEndpoint: 'api.prod.internal:6443'}\nfrontend: {vip: 169.254.247.1}\n";
 
 const ADDON: &str =
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: from-addon, namespace: default}\n";
@@ -73,7 +77,8 @@ fn the_table_has_every_field_that_is_applied() {
 
 #[test]
 fn every_value_reaches_the_hosts() {
-    let masters = &bare(&["m1", "w1"]);
+    let masters = &bare(&NODES);
+    declare(masters, &NODES, ENDPOINT);
     etcdha(masters, 0, "apply --yes");
     let store = StoreServer::beside(masters, "m1");
     write_named_files(masters);

@@ -6,8 +6,8 @@ commands:
   - &etcd ps -ww -o args -C etcd
   - &certificate openssl x509 -noout -text -in /etc/kubernetes/pki/etcd/server.crt
   - &front-end cat /etc/etcdha/frontend/frontend.yaml
-  - &haproxy systemctl is-active --quiet haproxy && cat /etc/haproxy/haproxy.cfg
-  - &keepalived systemctl is-active --quiet keepalived && cat /etc/keepalived/keepalived.conf
+  - &haproxy systemctl is-active --quiet etcdha-haproxy && cat /etc/etcdha/proxy/haproxy.cfg
+  - &keepalived systemctl is-active --quiet etcdha-keepalived && cat /etc/etcdha/proxy/keepalived.conf
   - &job systemctl show -p ExecStart etcdha-snapshot.service
 
 fields:

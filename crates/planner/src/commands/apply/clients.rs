@@ -24,8 +24,7 @@ const OUTSIDE_NOTE: &str = "etcdha does not change kubeconfigs on other machines
 
 fn join_note() -> String {
     format!(
-        "From now on a plain kubeadm join does not work, because a new host lacks the front end. \
-         Add nodes with apply, or run this on a new worker: {}",
+        "A plain kubeadm join stops working. Use apply, or on a new worker: {}",
         SetupRequest::JoinWorker
     )
 }

@@ -123,8 +123,8 @@ pub fn of_apply(
         Work::Nodes(Stage::BypassProxy),
         Work::Nodes(Stage::KubeProxy),
         Work::Nodes(Stage::Frontend),
-        Work::Nodes(Stage::Clients),
         Work::Nodes(Stage::Publish),
+        Work::Nodes(Stage::Clients),
         Work::Nodes(Stage::Join),
     ]);
     let (dead, healthy) = departures(spec, &facts.absent, view);
