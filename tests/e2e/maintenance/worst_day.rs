@@ -185,6 +185,26 @@ fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
 }
 
 #[test]
+fn a_renewal_does_not_start_a_former_member_that_has_kept_its_data() {
+    let cluster = discovered(Layout::Etcdadm);
+    let (hosts, e3) = (&cluster.hosts, cluster.hosts.host("e3"));
+    shell(e3, "systemctl disable etcd");
+    e3.power_off().unwrap();
+    etcdha(hosts, 0, "member remove e3 --yes");
+    let ca = hosts.host("e1").path(PKI).join("ca");
+    expire(hosts.host("e2"), &format!("{PKI}/peer.crt"), &ca);
+    // The host that is off may have an expired certificate too.
+    assert_has(&etcdha(hosts, 5, "certs renew --all --yes"), "e3");
+
+    e3.power_on().unwrap();
+    shell(e3, "test -e /var/lib/etcd/member/wal");
+    expire(e3, &format!("{PKI}/peer.crt"), &ca);
+    etcdha(hosts, 0, "certs renew --all --wait 20s --yes");
+    let started = e3.check(&["systemctl", "show", "-p", "ExecMainPID", "etcd"]);
+    assert_eq!(started.unwrap().stdout.trim(), "ExecMainPID=0");
+}
+
+#[test]
 fn a_renewal_that_was_abandoned_restarts_the_remaining_members() {
     let cluster = discovered(Layout::Etcdadm);
     let hosts = &cluster.hosts;

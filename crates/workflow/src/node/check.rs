@@ -1,5 +1,6 @@
 //! `node check`: observes all hosts in parallel and evaluates the rules.
 
+use etcdha_host::node::check::CgroupFacts;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -62,9 +63,10 @@ pub struct HostObservations {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlowProbes {
     None,
-    /// Names take seconds if a name server is silent.
-    Names,
-    /// A disk takes a second.
+    /// Names are resolved, which takes seconds if a name server is silent. The cgroup drivers are not
+    /// read, because a preparation does not change them.
+    ForPreparation,
+    /// Names are resolved and the disk is measured, which takes a second.
     NamesAndDisk,
     /// Like that, for a report that only cares about names which lead to a wrong address.
     QuickNamesAndDisk,
@@ -91,7 +93,7 @@ impl SlowProbes {
     fn name_timeout(self) -> Option<Duration> {
         match self {
             Self::None | Self::NamesAndDisk => None,
-            Self::Names => Some(USABLE_NAME_TIMEOUT),
+            Self::ForPreparation => Some(USABLE_NAME_TIMEOUT),
             Self::QuickNamesAndDisk => Some(QUICK_NAME_TIMEOUT),
         }
     }
@@ -290,8 +292,13 @@ fn observe_host(
         servers: servers.iter().map(|(server, ..)| *server).collect(),
         expects_silence: false,
     };
+    let mut facts = facts(&node, &roles, spec.data_dir(&member.name))?;
+    // This starts containerd's program, which takes longer than all other facts together.
+    if roles.pods && probes != SlowProbes::ForPreparation {
+        facts.cgroups = CgroupFacts::read(&node)?;
+    }
     Ok(CheckedHost {
-        facts: facts(&node, &roles, spec.data_dir(&member.name))?,
+        facts,
         clock: probe::clock(&node.host)?,
         probe: probe::run(&node.host, &probe_request)?,
         name: member.name.clone(),

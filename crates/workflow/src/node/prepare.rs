@@ -24,7 +24,7 @@ pub fn observe(spec: &Cluster, only: &[NodeName]) -> Result<Vec<HostToPrepare>, 
         checked,
         not_checked,
         ..
-    } = observe_hosts(spec, only, SlowProbes::Names)?;
+    } = observe_hosts(spec, only, SlowProbes::ForPreparation)?;
     if let Some(name) = not_checked.first() {
         let what =
             format!("{name}: only its files are available here, so its kernel can't be changed");

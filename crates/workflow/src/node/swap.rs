@@ -41,3 +41,42 @@ fn cluster_policy(spec: &Cluster) -> Result<SwapPolicy, FileError> {
         .unwrap_or_default();
     Ok(configured_swap_policy(&String::from_utf8_lossy(&config)))
 }
+
+#[cfg(test)]
+mod tests {
+    use etcdha_model::ClusterSpec;
+
+    use super::*;
+
+    #[test]
+    fn the_cluster_allows_swap_if_a_master_does_or_else_the_configuration_for_kubeadm() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |path: &str, text: &str| {
+            let path = root.path().join(path);
+            files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+            files::write_atomic(&path, text.as_bytes(), 0o600).unwrap();
+        };
+        let policy = || {
+            let text = format!(
+                "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.30}}\n\
+                 kubeadm: {{config: {0}/etc/kubeadm.yaml}}\n\
+                 members: [{{name: m1, address: 203.0.113.1, root: {0}}}]\n",
+                root.path().display()
+            );
+            cluster_policy(&ClusterSpec::parse(&text).unwrap().spec.into()).unwrap()
+        };
+        let kubelet = "kind: KubeletConfiguration\n";
+        let allowing = format!("{kubelet}failSwapOn: false\n");
+        write("etc/kubeadm.yaml", kubelet);
+        assert_eq!(policy(), SwapPolicy::Fails);
+        write("etc/kubeadm.yaml", &allowing);
+        assert_eq!(policy(), SwapPolicy::Allowed);
+
+        write("etc/kubernetes/kubelet.conf", "");
+        write("var/lib/kubelet/config.yaml", kubelet);
+        assert_eq!(policy(), SwapPolicy::Fails);
+        write("etc/kubeadm.yaml", kubelet);
+        write("var/lib/kubelet/config.yaml", &allowing);
+        assert_eq!(policy(), SwapPolicy::Allowed);
+    }
+}

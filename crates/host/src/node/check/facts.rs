@@ -64,7 +64,8 @@ pub struct NodeFacts {
 /// Programs that run containers for a kubelet.
 const RUNTIMES: [&str; 4] = ["containerd", "crio", "dockerd", "cri-dockerd"];
 
-/// Collects a host's facts. `data_dir` is etcd's data directory.
+/// Collects a host's facts, except for the cgroup drivers, which [`CgroupFacts::read`] finds. `data_dir`
+/// is etcd's data directory.
 ///
 /// # Errors
 /// A file can't be read.
@@ -104,11 +105,7 @@ pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, F
         has_kubelet: node.runs("kubelet")?,
         has_joined: !kubelet.is_empty(),
         has_runtime,
-        cgroups: if roles.pods {
-            CgroupFacts::read(node)?
-        } else {
-            None
-        },
+        cgroups: None,
         leftovers,
         machine_id: Some(text("/etc/machine-id")?.trim().to_owned()).filter(|id| !id.is_empty()),
     })

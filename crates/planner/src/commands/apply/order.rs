@@ -123,7 +123,6 @@ pub fn of_apply(
         Work::Nodes(Stage::BypassProxy),
         Work::Nodes(Stage::KubeProxy),
         Work::Nodes(Stage::Frontend),
-        Work::Nodes(Stage::Publish),
         Work::Nodes(Stage::Clients),
         Work::Nodes(Stage::Join),
     ]);

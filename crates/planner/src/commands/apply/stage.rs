@@ -27,10 +27,9 @@ pub enum Stage {
     Preflight,
     /// Prepares kube-proxy for the front end and the endpoint.
     KubeProxy,
-    /// Points kubeconfigs and ConfigMaps at the endpoint.
+    /// Points kubeconfigs and ConfigMaps at the endpoint. It also lists the masters in `cluster-info`, for
+    /// workers that are not in the cluster file.
     Clients,
-    /// Lists the masters in `cluster-info`, for workers that are not in the cluster file.
-    Publish,
     /// Joins hosts as nodes.
     Join,
     /// Starts the control plane on new masters.
@@ -89,7 +88,6 @@ impl Stage {
             | Self::DeleteNodes
             | Self::KubeProxy
             | Self::Clients
-            | Self::Publish
             | Self::Addons
             | Self::RestoreApiservers
             | Self::Drain(_) => &[],
@@ -110,7 +108,6 @@ impl Stage {
             Self::KubeProxy => "prepare kube-proxy",
             Self::Frontend => "install the front end",
             Self::Clients => "let clients use the endpoint",
-            Self::Publish => "publish the masters",
             Self::Join => "join the nodes",
             Self::ControlPlane => "start the new control planes",
             Self::OwnApiserver => "let new masters use their own apiservers",
@@ -120,7 +117,7 @@ impl Stage {
             Self::RestoreApiservers => "undrain an apiserver",
             Self::Drain(_) => "drain a node",
             Self::Reset(_) => "reset a node",
-            Self::Components => "change the settings of the control plane",
+            Self::Components => "apply the control plane's settings",
             Self::MemberCertificates => "add names to etcd's certificates",
             Self::Schedule => "update the backup schedule",
         }
@@ -150,8 +147,11 @@ impl Stage {
             Self::BypassProxy => of_steps(http_proxy::plan(spec, nodes()?, setup)?),
             Self::KubeProxy => kube_proxy::before_frontend(spec, nodes()?),
             Self::Frontend | Self::OwnApiserver => front_end::install(spec, nodes()?, setup)?,
-            Self::Clients => clients::plan(spec, nodes()?),
-            Self::Publish => of_steps(Vec::from_iter(published::step(spec, nodes()?))),
+            Self::Clients => {
+                let mut plan = clients::plan(spec, nodes()?);
+                plan.steps.extend(published::step(spec, nodes()?));
+                plan
+            }
             Self::Join => of_steps(join::nodes(request, nodes()?)),
             Self::ControlPlane => of_steps(join::control_planes(request, nodes()?)),
             Self::Proxy => front_end::start_proxies(spec, nodes()?, setup)?,

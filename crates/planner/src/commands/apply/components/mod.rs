@@ -139,7 +139,13 @@ pub fn announce(request: &Planning<NodesRequest>, inventory: &Inventory) -> Resu
         let wanted = Wanted::of(&request.spec, settings, component);
         let turns = edit::turns(request, facts, &wanted, settings)?;
         describe(&mut plan, request, &wanted, &turns);
-        if !turns.is_empty() && !request.no_restart {
+        if request.no_restart && !turns.is_empty() {
+            continue;
+        }
+        let all_names = DeclaredNames::of(&wanted.declared).union(&wanted.recorded);
+        plan.steps
+            .extend(record(facts, component, &wanted.recorded, &all_names));
+        if !turns.is_empty() {
             plan.notes.push(format!(
                 "Afterwards, each {} restarts in turn with the settings of the file.",
                 component.name()
