@@ -1,16 +1,16 @@
 //! `etcdha reset`.
 
-use etcdha_clients::etcd::ClusterAccess;
-use etcdha_workflow::ObserveError;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use etcdha_backup::save::SaveRequest;
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::NodeName;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_steps::Request;
+use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::reset::Reset;
 use etcdha_workflow::snapshot::files::FileSources;
 use serde::Serialize;

@@ -175,6 +175,8 @@ pub struct CertificateUse {
     pub leaf_validity: Option<SignedDuration>,
     /// What each node is set up to run.
     pub programs: BTreeMap<(NodeName, &'static str), Program>,
+    /// The nodes with a stopped etcd whose member the databases show to have been removed.
+    pub former_members: Vec<NodeName>,
 }
 
 #[derive(Clone, Debug)]

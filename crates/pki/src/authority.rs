@@ -8,8 +8,7 @@ use std::fmt;
 use jiff::Timestamp;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::inspect::timestamp;
-use super::inspect::{self, CertificateFacts};
+use super::inspect::{self, CertificateFacts, timestamp};
 use super::key::PrivateKey;
 use super::names::{Name, NameError};
 use super::pem::{PemError, pem_blocks, pem_encode};

@@ -5,9 +5,8 @@ use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::kube_proxy::CONFIG_KEY;
 use etcdha_model::kubernetes::{NodeRemoval, Pod};
-use etcdha_steps::Plan;
 use etcdha_steps::{
-    ApplyAddon, FileExpectation, KubeProxyEdit, RecordRemoval, SpreadDns, UpdateKubeadmConfig,
+    ApplyAddon, FileExpectation, KubeProxyEdit, Plan, RecordRemoval, SpreadDns, UpdateKubeadmConfig,
 };
 
 pub(super) fn update_kubeadm_config(inventory: &mut Inventory, update: &UpdateKubeadmConfig) {

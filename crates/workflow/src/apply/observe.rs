@@ -1,12 +1,11 @@
 //! Collects the facts for `apply` from Kubernetes and the hosts. Read-only.
 
-use etcdha_clients::apiserver::nodes_with_saved_labels;
 use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::{
     ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, config_map_entry,
-    ensure_ready_with_retries, list_nodes,
+    ensure_ready_with_retries, list_nodes, nodes_with_saved_labels,
 };
 use etcdha_engine::{is_left_empty, load_credentials};
 use etcdha_host::files::{self, FileError};

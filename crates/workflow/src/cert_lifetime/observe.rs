@@ -1,6 +1,5 @@
 //! Collects certificates, CA keys, clocks and processes, from files and ssh alone.
 
-use etcdha_planner::loss::data::{is_removed, latest_membership};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -14,9 +13,10 @@ use etcdha_inventory::certificate_files::{
     APISERVER, CONTROLLER_MANAGER, CertificateFiles, CertificateUse, ETCD, KUBELET, Program,
     SCHEDULER, kubernetes_dir,
 };
-use etcdha_model::{MemberSpec, Role};
+use etcdha_model::{MemberSpec, NodeName, Role};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{ca_paths_of, key_beside};
+use etcdha_planner::loss::data::{is_removed, latest_membership};
 use etcdha_planner::member_files::ca_in;
 use etcdha_steps::{KUBELET_CONF, Starter};
 use jiff::{SignedDuration, Timestamp};
@@ -90,14 +90,14 @@ pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<CertificateUs
                 .insert((member.name.clone(), name), program);
         }
     }
-    leave_out_former_members(&mut observed, spec)?;
+    observed.former_members = former_members(&observed, spec)?;
     load_authorities(&mut observed, spec, &reachable, passphrase)?;
     Ok(observed)
 }
 
-/// Leaves out each stopped etcd that the databases show to have been removed, so that it is not started.
+/// Returns the nodes with a stopped etcd that the databases show to have been removed.
 /// The members can't be asked for that while their certificates are expired.
-fn leave_out_former_members(found: &mut CertificateUse, spec: &Cluster) -> Result<(), FileError> {
+fn former_members(found: &CertificateUse, spec: &Cluster) -> Result<Vec<NodeName>, FileError> {
     let mut databases = Vec::new();
     let mut stopped = Vec::new();
     for ((name, _), program) in &found.programs {
@@ -113,17 +113,13 @@ fn leave_out_former_members(found: &mut CertificateUse, spec: &Cluster) -> Resul
         databases.push((node, setup.database(spec, name)));
     }
     if stopped.is_empty() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let stored = parallel_map(&databases, |(node, path)| node.stored_cluster(path));
     let stored = stored.into_iter().collect::<Result<Vec<_>, _>>()?;
     let membership = latest_membership(stored.iter().flatten());
-    for (name, id) in stopped {
-        if is_removed(membership, id) {
-            found.programs.remove(&(name, ETCD));
-        }
-    }
-    Ok(())
+    stopped.retain(|(_, id)| is_removed(membership, *id));
+    Ok(stopped.into_iter().map(|(name, _)| name).collect())
 }
 
 fn load_authorities(

@@ -1,12 +1,11 @@
 //! `node check`: observes all hosts in parallel and evaluates the rules.
 
-use etcdha_host::node::check::CgroupFacts;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::check::{CheckedHost, Roles, evaluate, facts, listeners};
+use etcdha_host::node::check::{CgroupFacts, CheckedHost, Roles, evaluate, facts, listeners};
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{Host, parallel_map, stat};
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};

@@ -25,8 +25,7 @@ pub use nodes::{Reported, wait_for_leases};
 use crate::apply::create::outline;
 
 use crate::apply::create::observe::Bare;
-use crate::apply::plan_change;
-use crate::apply::{ApplyRequest, endpoint, plan_rest, preflight, read_inputs};
+use crate::apply::{ApplyRequest, endpoint, plan_change, plan_rest, preflight, read_inputs};
 use crate::collect::rebuilding;
 use crate::hosts::ca_location::{ca_files, locate};
 use crate::hosts::identity;

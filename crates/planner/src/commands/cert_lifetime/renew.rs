@@ -353,8 +353,10 @@ impl Draft<'_> {
         self.revive(down)?;
         self.restart_servers()?;
         self.verify_served(|node, name| {
-            let is_revived =
-                down.contains(node) && observed.programs.contains_key(&(node.clone(), name));
+            let is_left_stopped = name == ETCD && observed.former_members.contains(node);
+            let is_revived = down.contains(node)
+                && !is_left_stopped
+                && observed.programs.contains_key(&(node.clone(), name));
             is_revived || observed.runs(node, name)
         });
         for (node, name) in down.iter().flat_map(|node| {

@@ -139,6 +139,9 @@ impl Draft<'_> {
     pub(super) fn revive(&mut self, nodes: &[NodeName]) -> Result<(), Refusal> {
         for node in nodes {
             let etcd = (node.clone(), ETCD);
+            if self.observed.former_members.contains(node) {
+                self.due.remove(&etcd);
+            }
             if self.due.contains(&etcd)
                 && let Some(program) = self.observed.programs.get(&etcd)
                 && let Some(setup) = &program.setup

@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use etcdha_examples::add_apiservers;
 use etcdha_examples::fields::{Case, Expected, Kind, cases, fields_of_schema};
-use etcdha_examples::{POD, empty_setup, inventory, setup_of, templates, view};
+use etcdha_examples::{POD, add_apiservers, empty_setup, inventory, setup_of, templates, view};
 use etcdha_inventory::node_setup::{FoundFile, MasterSettings, Server, ServerCertificate};
 use etcdha_inventory::nodes::{ClusterNodes, Newcomers};
 use etcdha_inventory::{EtcdSetup, Fact, HostFacts, Inventory, Runs, StartFile};

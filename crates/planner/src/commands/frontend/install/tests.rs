@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use etcdha_inventory::node_setup::{BINARY_ON_HOST, HostProgram};
-use etcdha_inventory::node_setup::{FoundFile, FrontEndHost, KernelFacts, UnitFacts};
+use etcdha_inventory::node_setup::{
+    BINARY_ON_HOST, FoundFile, FrontEndHost, HostProgram, KernelFacts, UnitFacts,
+};
 use etcdha_model::{ClusterSpec, Drains, Frontend, Refusal};
 use etcdha_steps::{Action, InstallProgram, Plan};
 
