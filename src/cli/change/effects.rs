@@ -161,6 +161,7 @@ fn restarts(plan: &Plan) -> Vec<String> {
             }
             // The wait follows a new manifest that switches leader election on.
             Action::WaitLease(wait) if wait.node.is_none() => restarted.push((&wait.program, on)),
+            Action::ProveComponent(prove) => restarted.push((prove.serves.program(), on)),
             Action::RepointApiserver(_) => restarted.push(("the apiserver", on)),
             Action::RestartProgram(restart) => restarted.push((&restart.program, on)),
             Action::SetService(stop) if !stop.runs && is_started(plan, step, &stop.unit) => {
@@ -215,6 +216,7 @@ fn irreversible(steps: &[Step]) -> Vec<String> {
             }
             Action::WaitRestarted(_) => "restarting etcd on {names}",
             Action::ProveWriteThrough(_) => "restarting the apiserver on {names}",
+            Action::ProveComponent(_) => "restarting the control plane on {names}",
             action => &format!("{action} ({NAMES})"),
         };
         phrases.add(phrase, name);
