@@ -44,7 +44,6 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("certs certificate-key", "etcdha certs gen"),
     ("certs generate-csr", "etcdha certs csr"),
     ("certs list", "etcdha certs check"),
-    ("certs rotate", "etcdha certs renew"),
     ("certificate rotate", "etcdha certs renew"),
     ("certificate", "etcdha certs"),
     ("renew", "etcdha certs renew"),
@@ -84,7 +83,7 @@ const SUGGESTIONS: &[(&str, &str)] = &[
 ];
 
 /// Commands that are never suggested because of their spelling.
-const NEVER_SUGGESTED: [&str; 14] = [
+const NEVER_SUGGESTED: [&str; 15] = [
     "abandon",
     "clean",
     "compact",
@@ -97,6 +96,7 @@ const NEVER_SUGGESTED: [&str; 14] = [
     "reset",
     "restore",
     "revoke",
+    "rotate",
     "rotate-ca",
     "undo",
 ];

@@ -123,6 +123,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("manifest lint", Local),
     ("render systemd", Passes("render systemd m2")),
     ("certs renew-ca", Refuses(&["certs renew-ca --yes"])),
+    ("certs rotate", Refuses(&["certs rotate etcd-ca --yes"])),
     ("certs rotate-ca", Refuses(&["certs rotate-ca --yes"])),
     ("doctor", Passes("doctor --endpoints URL --timeout 1s")),
     // It examines as doctor does, and never ends.

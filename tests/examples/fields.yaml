@@ -139,6 +139,7 @@ cases:
     values: [[{path: /srv/file, from: a.yaml}], [{path: /srv/file, from: b.yaml}]]
     expect: applied
     plain: *no-kubernetes
+  apiserver.encryptSecrets: {values: [true, false], expect: 'applied, then refused', plain: *no-kubernetes}
   controllerManager.extraArgs: *flags
   controllerManager.extraVolumes: *volumes
   controllerManager.files: *files

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use etcdha_model::{ClusterSpec, Endpoint, NodeName, PkiLayout, PkiSpec, Refusal};
+use etcdha_model::{ClusterSpec, Endpoint, NodeName, Refusal};
 use etcdha_pki::CertificateAuthority;
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_steps::certificate_file::Chain;
-use etcdha_steps::{Starter, Step};
+use etcdha_steps::{NewKey, Starter, Step};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{Certificates, EtcdSetup, Expiring, Expiry, Fact};
@@ -46,6 +46,8 @@ pub struct CertificateFile {
     /// Its path as messages show it, with its host.
     pub shown: PathBuf,
     pub chains: Vec<Chain>,
+    /// The file with the key of its leaf, if it may have a leaf. That can be the file itself.
+    pub key: Option<PathBuf>,
     /// Why it has none.
     pub damage: Option<String>,
     /// False if it is for connections to Kubernetes, too.
@@ -91,6 +93,19 @@ impl CertificateFiles {
         ca.is_ca() && all.any(|other| other.is_same_ca(ca) && other.not_after > ca.not_after)
     }
 
+    /// Returns true for a CA that follows a leaf although a root has signed that leaf. It is only there for
+    /// clients from before a rotation, so its expiry stops nothing.
+    fn is_cross_certificate(&self, file: &CertificateFile, found: &CertificateFacts) -> bool {
+        let mut chains = file.chains.iter().filter_map(|chain| chain.split_first());
+        chains.any(|(leaf, rest)| {
+            let mut roots = self.certificates().filter(|ca| ca.self_signed);
+            !leaf.is_ca()
+                && !found.self_signed
+                && rest.contains(found)
+                && roots.any(|root| signed_by(leaf, root).is_ok())
+        })
+    }
+
     /// Returns when each file expires, the earliest first. `signers` are the CAs whose keys exist.
     pub fn expiries(&self, now: Timestamp, signers: &[CertificateFacts]) -> Vec<Expiry> {
         let files = self
@@ -98,7 +113,10 @@ impl CertificateFiles {
             .iter()
             .filter(|file| !file.is_rotated_by_kubelet(now));
         let expiries = files.filter_map(|file| {
-            let first = file.certificates().min_by_key(|found| found.not_after)?;
+            let needed = file
+                .certificates()
+                .filter(|found| !self.is_cross_certificate(file, found));
+            let first = needed.min_by_key(|found| found.not_after)?;
             let kind = match (first.is_ca(), file.is_for_etcd) {
                 (false, true) => Expiring::LeafOfEtcd,
                 (false, false) => Expiring::LeafOfKubernetes,
@@ -143,10 +161,7 @@ pub fn renewed_lifetime(old: &CertificateFacts) -> SignedDuration {
 
 /// kubeadm's directory of certificates. With another layout, the declared one is etcd's alone.
 pub fn kubernetes_dir(spec: &ClusterSpec) -> PathBuf {
-    match spec.pki.layout {
-        PkiLayout::Kubeadm => spec.pki.host_dir.clone(),
-        PkiLayout::Cfssl => PkiSpec::default().host_dir,
-    }
+    spec.pki.kubernetes_dir()
 }
 
 /// The certificates of a cluster, the keys that can sign them, and the programs that read them.
@@ -158,6 +173,8 @@ pub struct CertificateUse {
     pub authorities: Vec<Arc<CertificateAuthority>>,
     /// The certificates that an issuer has returned for the requests of `certs csr --all`.
     pub returned: Vec<(PathBuf, CertificateFacts)>,
+    /// The keys that a rotation gives to leaves, by the node and the path of each certificate.
+    pub new_keys: BTreeMap<(NodeName, PathBuf), NewKey>,
     /// Why a key that exists can't be used.
     pub key_errors: Vec<String>,
     /// Why each host that is no worker was not reached.
@@ -231,7 +248,9 @@ pub struct RotationState {
     pub authority: Arc<CertificateAuthority>,
     pub new: CertificateFacts,
     pub old: CertificateFacts,
-    /// With these the last probe proves that the old CA is refused.
+    /// The old CA with its key, if that is found. It signs the probe which proves that it is refused.
+    pub old_authority: Option<Arc<CertificateAuthority>>,
+    /// The leaves from before the rotation. One that still has its key is such a probe, too.
     pub old_leaves: Vec<CertificateFacts>,
     /// The step that stores this state. A rotation that is under way has none.
     pub begin: Option<Step>,

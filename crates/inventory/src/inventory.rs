@@ -17,6 +17,7 @@ use crate::host_check::NodeCheckReport;
 use crate::host_files::HostFiles;
 use crate::issuance::Issuance;
 use crate::joining::Joining;
+use crate::keys::{KeyFacts, RetiredCas};
 use crate::lost_address::LostAddress;
 use crate::matching::node_of_member;
 use crate::moving::Moving;
@@ -65,8 +66,11 @@ pub struct Inventory {
     pub certificates: Fact<Certificates>,
     /// The path of the key with which etcdha would sign certificates for etcd.
     pub signing_key: Fact<PathBuf>,
-    /// The path of the file which shows that etcd's CA is being rotated.
+    /// The path of the file which shows that keys are being rotated.
     pub rotation: Fact<String>,
+    /// It is absent if the CAs of Kubernetes were never rotated.
+    #[serde(skip_serializing_if = "Fact::is_not_collected")]
+    pub retired_cas: Fact<RetiredCas>,
     /// The digest of each signing key's public half and of each revocation list, by its name. It is
     /// collected only if a schedule saves such files.
     #[serde(rename = "signers", skip_serializing_if = "Fact::is_not_collected")]
@@ -96,6 +100,8 @@ pub struct Inventory {
     /// The rotation that is under way, or the one that is prepared for the request.
     #[serde(skip)]
     pub rotation_state: Fact<RotationState>,
+    #[serde(skip)]
+    pub keys: Fact<KeyFacts>,
     #[serde(skip)]
     pub nodes: Fact<ClusterNodes>,
     #[serde(skip)]

@@ -28,6 +28,7 @@ pub mod host_files;
 mod inventory;
 pub mod issuance;
 pub mod joining;
+pub mod keys;
 mod kubernetes_view;
 pub mod lost_address;
 pub mod matching;

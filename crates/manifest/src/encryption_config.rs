@@ -8,7 +8,7 @@
 use etcdha_model::yaml::{self, NodeId, NodeKind, Tree};
 
 /// The providers that have a list of named keys.
-const PROVIDERS_WITH_KEYS: [&str; 3] = ["aescbc", "aesgcm", "secretbox"];
+pub(crate) const PROVIDERS_WITH_KEYS: [&str; 3] = ["aescbc", "aesgcm", "secretbox"];
 
 /// The names in an encryption configuration. The default is that of an apiserver without one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,6 +25,8 @@ struct Rule {
     keys: Vec<String>,
     /// True if it has the provider `identity`, which reads values that are not encrypted.
     has_identity: bool,
+    /// True if that is its first provider, so that it writes values without encryption.
+    writes_plain: bool,
 }
 
 /// Why a text is not an encryption configuration.
@@ -72,6 +74,19 @@ impl EncryptionConfig {
             .collect()
     }
 
+    /// Returns the names of the resources that it encrypts, such as `secrets` or `widgets.example.com`.
+    pub fn encrypted_resources(&self) -> Vec<String> {
+        let encrypting = self.rules.iter().filter(|rule| !rule.writes_plain);
+        encrypting.flat_map(|rule| rule.resources.clone()).collect()
+    }
+
+    /// Returns true if it has keys for a resource, but writes that without encryption.
+    pub fn has_unused_keys(&self) -> bool {
+        self.rules
+            .iter()
+            .any(|rule| rule.writes_plain && !rule.keys.is_empty())
+    }
+
     /// Returns true if it has this key for any resource.
     pub fn has_key(&self, key: &str) -> bool {
         self.rules.iter().any(|rule| rule.can_read(Some(key)))
@@ -103,7 +118,11 @@ impl Rule {
             resources: resources.filter_map(|id| text(tree, *id)).collect(),
             ..Self::default()
         };
-        for &provider in list(tree, entry, "providers") {
+        let providers = list(tree, entry, "providers");
+        rule.writes_plain = providers
+            .first()
+            .is_some_and(|first| tree.get(*first, "identity").is_some());
+        for &provider in providers {
             rule.has_identity |= tree.get(provider, "identity").is_some();
             for kind in PROVIDERS_WITH_KEYS {
                 let settings = tree.get(provider, kind);

@@ -6,6 +6,7 @@ pub mod apiserver;
 mod attempt;
 pub mod bootstrap;
 pub mod encryption_config;
+pub mod encryption_keys;
 mod error;
 mod etcd_address;
 pub mod etcd_declared;

@@ -4,10 +4,11 @@
 //! recognized by the next. Messages use the current name.
 
 /// The former name of each command, and the current one that takes the same arguments.
-const RENAMED: [(&str, &str); 14] = [
+const RENAMED: [(&str, &str); 15] = [
     ("alarm disarm", "etcd disarm"),
     ("apiserver repoint", "etcd repoint"),
     ("apiserver rollback", "etcd repoint --servers previous"),
+    ("certs rotate-ca", "certs rotate etcd-ca"),
     ("cluster recover", "recover"),
     ("compact", "etcd compact"),
     ("defrag", "etcd defrag"),

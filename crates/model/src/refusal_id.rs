@@ -106,6 +106,7 @@ refusal_ids! {
     HostsShareRoot "hosts-share-root",
     ImageMissing "image-missing",
     KeyMismatch "key-mismatch",
+    KeyNotRotatable "key-not-rotatable",
     KeyUnusable "key-unusable",
     KubeadmConfigByHand "kubeadm-config-by-hand",
     KubeadmConfigIncomplete "kubeadm-config-incomplete",

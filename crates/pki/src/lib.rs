@@ -62,7 +62,7 @@ pub use pem::{
 };
 pub use profile::{CaConstraint, CsrWhitelist, Profile};
 pub use public_key::{KeyKind, PublicKey, PublicKeyError, SignatureScheme};
-pub use reissue::reissue;
+pub use reissue::{reissue, reissue_for_key};
 pub use remote::RemoteKeyOps;
 pub use san::{San, SanError, distinct_sans};
 pub use serial::{Serial, SerialError};

@@ -64,6 +64,19 @@ impl From<KeyAlgorithm> for KeyKind {
 }
 
 impl KeyKind {
+    /// Returns the algorithm for the successor of such a key, which is not weaker.
+    pub fn successor(self) -> KeyAlgorithm {
+        match self {
+            Self::EcdsaP256 => KeyAlgorithm::EcdsaP256,
+            Self::EcdsaP384 => KeyAlgorithm::EcdsaP384,
+            Self::EcdsaP521 => KeyAlgorithm::EcdsaP521,
+            Self::Rsa(..=2048) => KeyAlgorithm::Rsa2048,
+            Self::Rsa(..=3072) => KeyAlgorithm::Rsa3072,
+            Self::Rsa(_) => KeyAlgorithm::Rsa4096,
+            Self::Ed25519 => KeyAlgorithm::Ed25519,
+        }
+    }
+
     /// The algorithm that a key of this kind signs with. The hash matches the key's strength.
     pub fn signature_scheme(self) -> SignatureScheme {
         match self {

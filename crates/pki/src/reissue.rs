@@ -1,7 +1,7 @@
 //! Signs an existing certificate again, for another period or by another CA (RFC 5280 section 4.1).
 //!
-//! Invariant: subject, key and extensions stay byte for byte, so whatever the certificate allowed,
-//! the new one allows. Only the identifier of the issuer's key follows the issuer.
+//! Invariant: subject and extensions stay byte for byte, so whatever the certificate allowed, the new
+//! one allows. Only the identifiers of keys follow their keys.
 
 use std::ops::RangeInclusive;
 
@@ -11,6 +11,7 @@ use super::authority::CertificateAuthority;
 use super::der::{self, DerError, Tlv};
 use super::issue::IssueError;
 use super::key::KeyError;
+use super::public_key::PublicKey;
 use super::serial::Serial;
 use super::signed::{Signed, sign};
 
@@ -19,6 +20,7 @@ const EXTENSIONS: u8 = 0xa3;
 const KEY_IDENTIFIER: u8 = 0x80;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
+const SUBJECT_KEY_ID: [u64; 4] = [2, 5, 29, 14];
 const AUTHORITY_KEY_ID: [u64; 4] = [2, 5, 29, 35];
 
 /// Returns the DER of `certificate` as signed by `authority`. A CA that signs its own certificate
@@ -31,13 +33,42 @@ pub fn reissue(
     authority: &CertificateAuthority,
     validity: RangeInclusive<Timestamp>,
 ) -> Result<Vec<u8>, IssueError> {
-    let fields =
-        fields(certificate, authority, &Serial::random()?, validity).map_err(KeyError::from)?;
+    sign_again(certificate, None, authority, validity)
+}
+
+/// Like [`reissue`], but the new certificate is for another key.
+///
+/// # Errors
+/// The certificate is malformed, or the CA's key can't sign.
+pub fn reissue_for_key(
+    certificate: &[u8],
+    key: &PublicKey,
+    authority: &CertificateAuthority,
+    validity: RangeInclusive<Timestamp>,
+) -> Result<Vec<u8>, IssueError> {
+    sign_again(certificate, Some(key), authority, validity)
+}
+
+fn sign_again(
+    certificate: &[u8],
+    new_key: Option<&PublicKey>,
+    authority: &CertificateAuthority,
+    validity: RangeInclusive<Timestamp>,
+) -> Result<Vec<u8>, IssueError> {
+    let fields = fields(
+        certificate,
+        new_key,
+        authority,
+        &Serial::random()?,
+        validity,
+    )
+    .map_err(KeyError::from)?;
     Ok(sign(authority.key(), &der::tlv(der::SEQUENCE, &fields))?)
 }
 
 fn fields(
     certificate: &[u8],
+    new_key: Option<&PublicKey>,
     authority: &CertificateAuthority,
     serial: &Serial,
     validity: RangeInclusive<Timestamp>,
@@ -47,7 +78,8 @@ fn fields(
     let old_serial = old.expect(der::INTEGER)?;
     let (_algorithm, _issuer, _validity) = (old.any()?, old.any()?, old.any()?);
     let (subject, key) = (old.any()?, old.any()?);
-    let is_own = key.raw == authority.key().public_key_der();
+    let key = new_key.map_or(key.raw, PublicKey::spki_der);
+    let is_own = key == authority.key().public_key_der();
     let sign: &[u8] = if serial.as_bytes().first() >= Some(&0x80) {
         &[0]
     } else {
@@ -62,13 +94,13 @@ fn fields(
         authority.subject().as_der(),
         &der::sequence(&[&time(start), &time(end)]),
         subject.raw,
-        key.raw,
+        key,
     ]
     .concat();
     while old.peek().is_some() {
         match old.any()? {
             field if field.tag == EXTENSIONS && !is_own => {
-                new.extend(extensions(&field, authority)?);
+                new.extend(extensions(&field, new_key, authority)?);
             }
             field => new.extend(field.raw),
         }
@@ -76,12 +108,23 @@ fn fields(
     Ok(new)
 }
 
-fn extensions(old: &Tlv<'_>, authority: &CertificateAuthority) -> Result<Vec<u8>, DerError> {
+fn extensions(
+    old: &Tlv<'_>,
+    new_key: Option<&PublicKey>,
+    authority: &CertificateAuthority,
+) -> Result<Vec<u8>, DerError> {
     let (oid, mut new) = (der::oid(&AUTHORITY_KEY_ID)?, Vec::new());
+    let own_oid = der::oid(&SUBJECT_KEY_ID)?;
     let mut old = der::single(old.contents, der::SEQUENCE)?.inner();
     while old.peek().is_some() {
         let extension = old.any()?;
-        if !extension.contents.starts_with(&oid) {
+        if let Some(key) = new_key.filter(|_| extension.contents.starts_with(&own_oid)) {
+            let id = der::tlv(der::OCTET_STRING, &key.key_id());
+            new.extend(der::sequence(&[
+                &own_oid,
+                &der::tlv(der::OCTET_STRING, &id),
+            ]));
+        } else if !extension.contents.starts_with(&oid) {
             new.extend(extension.raw);
         }
     }
@@ -149,6 +192,24 @@ mod tests {
                 (&old.subject, &old.public_key, &old.extensions.names)
             );
         }
+    }
+
+    #[test]
+    fn a_certificate_for_another_key_keeps_its_names_and_identifies_that_key() {
+        let (old, issuer, holder) = (authority("a"), authority("b"), authority("c"));
+        let (key, validity) = (
+            holder.key().public_key(),
+            Timestamp::UNIX_EPOCH..=Timestamp::MAX,
+        );
+        let der = reissue_for_key(old.certificate_der(), key, &issuer, validity).unwrap();
+        let [old, new] =
+            [old.certificate_der(), &der].map(|der| CertificateFacts::from_der(der).unwrap());
+        assert_eq!(new.public_key.spki_der.as_deref(), Some(key.spki_der()));
+        assert_eq!(
+            (&new.subject, &new.extensions.names),
+            (&old.subject, &old.extensions.names)
+        );
+        assert!(der.windows(20).any(|bytes| bytes == key.key_id()));
     }
 
     proptest! {

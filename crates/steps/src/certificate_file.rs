@@ -5,7 +5,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_manifest::kubeadm::embedded_certificates;
-use etcdha_pki::inspect::{CertificateFacts, first_certificate, read};
+use etcdha_pki::inspect::{CertificateFacts, first_certificate, read, signed_by};
 use etcdha_pki::pem_encode;
 use zeroize::Zeroizing;
 
@@ -62,6 +62,23 @@ pub fn with_chains(file: &[u8], new: &[Chain]) -> Option<Zeroizing<String>> {
             .into();
     }
     (chains(text.as_bytes()).ok()? == new).then_some(text)
+}
+
+/// Puts the CA `new` in the place of `old` in a bundle of CAs. Other CAs stay, and so does a leaf's chain.
+pub fn replace_ca(bundle: &mut Chain, old: &CertificateFacts, new: &CertificateFacts) {
+    if bundle.iter().all(CertificateFacts::is_ca) && bundle.iter().any(|ca| ca.is_same_ca(old)) {
+        bundle.retain(|ca| !ca.is_same_ca(old) && !ca.is_same_ca(new));
+        bundle.insert(0, new.clone());
+    }
+}
+
+/// Appends the `cross` certificates that a chain lacks, if the first of them has signed its leaf.
+pub fn append_cross(chain: &mut Chain, cross: &[CertificateFacts]) {
+    let pair = chain.first().zip(cross.first());
+    if pair.is_some_and(|(leaf, ca)| !leaf.is_ca() && signed_by(leaf, ca).is_ok()) {
+        let lacking = Vec::from_iter(cross.iter().filter(|ca| !chain.contains(ca)).cloned());
+        chain.extend(lacking);
+    }
 }
 
 /// The certificates as a PEM file.

@@ -8,6 +8,7 @@
 mod actions;
 mod apiserver;
 pub mod certificate_file;
+pub mod key_rotation;
 mod plan;
 mod receipt;
 mod target;

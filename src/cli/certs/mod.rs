@@ -14,6 +14,7 @@ mod issue;
 mod renew;
 mod renewal_result;
 mod revoke;
+mod rotate;
 mod show;
 mod sign;
 
@@ -39,7 +40,10 @@ enum CertsCommand {
     Renew(Box<renew::RenewArgs>),
     RenewCa(Box<authority::RenewCaArgs>),
     Revoke(Box<revoke::RevokeArgs>),
-    RotateCa(Box<authority::RotateCaArgs>),
+    Rotate(Box<rotate::RotateArgs>),
+    /// Now: etcdha certs rotate etcd-ca
+    #[command(hide = true)]
+    RotateCa(Box<rotate::RotateCaArgs>),
     Show(show::ShowArgs),
     Sign(Box<sign::SignArgs>),
 }
@@ -60,7 +64,8 @@ pub(super) fn run(args: &CertsArgs, session: &Session, output: &Output) -> Outco
         CertsCommand::Renew(args) => renew::run(args, session, output),
         CertsCommand::RenewCa(args) => authority::renew(args, session, output),
         CertsCommand::Revoke(args) => revoke::run(args, session, output),
-        CertsCommand::RotateCa(args) => authority::rotate(args, session, output),
+        CertsCommand::Rotate(args) => rotate::run(args, session, output),
+        CertsCommand::RotateCa(args) => rotate::run_as_rotate_ca(args, session, output),
         CertsCommand::Show(args) => show::run(args, output),
         CertsCommand::Sign(args) => sign::run(args, session, output),
     }

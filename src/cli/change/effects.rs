@@ -130,7 +130,7 @@ fn differences(plan: &Plan) -> Vec<String> {
             Action::InstallFiles(_) | Action::ImportImages(_) => {
                 phrases.add("Programs are installed on {names}.", name);
             }
-            Action::ReloadService(_) => {
+            Action::ReloadService(_) if plan.command != "certs rotate" => {
                 phrases.add("The proxies on {names} run as the file says.", name);
             }
             Action::ApplyAddon(addon) => phrases.add("Add-ons applied: {names}.", &addon.name),
@@ -163,6 +163,9 @@ fn restarts(plan: &Plan) -> Vec<String> {
             Action::WaitLease(wait) if wait.node.is_none() => restarted.push((&wait.program, on)),
             Action::ProveComponent(prove) => restarted.push((prove.serves.program(), on)),
             Action::RepointApiserver(_) => restarted.push(("the apiserver", on)),
+            // The proof that follows is counted.
+            Action::RestartProgram(restart)
+                if restart.old.is_empty() && restart.program == "kube-apiserver" => {}
             Action::RestartProgram(restart) => restarted.push((&restart.program, on)),
             Action::SetService(stop) if !stop.runs && is_started(plan, step, &stop.unit) => {
                 restarted.push((&stop.unit, on));
@@ -216,6 +219,13 @@ fn irreversible(steps: &[Step]) -> Vec<String> {
             }
             Action::WaitRestarted(_) => "restarting etcd on {names}",
             Action::ProveWriteThrough(_) => "restarting the apiserver on {names}",
+            Action::RecordRotation(_)
+            | Action::InstallKey(_)
+            | Action::StoreCa(_)
+            | Action::ReplaceCertificates(_)
+            | Action::RefillTokens(_)
+            | Action::RetireCas(_) => "replacing the keys",
+            Action::EncryptSecrets(_) => "encrypting the Secrets",
             Action::ProveComponent(_) => "restarting the control plane on {names}",
             action => &format!("{action} ({NAMES})"),
         };

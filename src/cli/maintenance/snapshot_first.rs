@@ -1,4 +1,4 @@
-//! The snapshot that precedes a change of etcd's release.
+//! The snapshots that a command saves by itself, such as before a change of etcd's release.
 
 use std::path::PathBuf;
 
@@ -17,7 +17,7 @@ use crate::cli::snapshot::save_unreported;
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct SnapshotFirst {
-    /// The directory for the snapshot that is saved before etcd changes its release
+    /// The directory for the snapshots that an upgrade, a downgrade or a rotation saves
     #[arg(
         long = "snapshot",
         alias = "snapshot-dir",
@@ -28,11 +28,11 @@ pub(in crate::cli) struct SnapshotFirst {
     )]
     snapshot_dir: PathBuf,
 
-    /// Encrypt that snapshot to this age recipient (age1…), which is public; may be repeated
+    /// Encrypt those snapshots to this age recipient (age1…), which is public; may be repeated
     #[arg(long, value_name = "AGE1…", help_heading = "Behaviour")]
     recipient: Vec<Recipient>,
 
-    /// Encrypt that snapshot to the age recipients in this file, one per line
+    /// Encrypt those snapshots to the age recipients in this file, one per line
     #[arg(long, value_name = "FILE", help_heading = "Behaviour")]
     recipients_file: Option<PathBuf>,
 }
@@ -70,12 +70,21 @@ impl SnapshotFirst {
         })
     }
 
-    fn request(&self, cluster: &str) -> Result<SaveRequest, CliError> {
-        let mut request = SaveRequest::plain(
-            self.snapshot_dir.join(""),
-            cluster,
-            FileSources::default().reader(),
-        );
+    /// Returns the note for a rotation, whose backups include the keys if they can be encrypted.
+    pub(in crate::cli) fn announcement_of_backups(&self) -> Result<String, CliError> {
+        let place = std::path::absolute(&self.snapshot_dir)?;
+        let place = place.display();
+        Ok(if self.recipients()?.is_empty() {
+            format!(
+                "Snapshots from before and after the rotation go to {place}. To encrypt them and add the keys for a rebuild, add --recipient."
+            )
+        } else {
+            format!("Encrypted backups from before and after the rotation go to {place}.")
+        })
+    }
+
+    fn request(&self, files: FileSources, cluster: &str) -> Result<SaveRequest, CliError> {
+        let mut request = SaveRequest::plain(self.snapshot_dir.join(""), cluster, files.reader());
         request.encoding.recipients = self.recipients()?;
         Ok(request)
     }
@@ -86,9 +95,22 @@ impl SnapshotFirst {
         access: &ClusterAccess,
         output: &Output,
     ) -> Result<(), CliError> {
-        let request = self.request(cluster)?;
-        let saved = Box::pin(save_unreported(&request, access, output)).await;
-        let saved = saved.map_err(|error| error.detail("the cluster was not changed"))?;
+        let saved = self
+            .save_with(FileSources::default(), cluster, access, output)
+            .await;
+        saved.map_err(|error| error.detail("the cluster was not changed"))
+    }
+
+    /// Saves a snapshot. With a recipient, the files for a rebuild are saved too.
+    pub(in crate::cli) async fn save_with(
+        &self,
+        files: FileSources,
+        cluster: &str,
+        access: &ClusterAccess,
+        output: &Output,
+    ) -> Result<(), CliError> {
+        let request = self.request(files, cluster)?;
+        let saved = Box::pin(save_unreported(&request, access, output)).await?;
         output.note(format!("Snapshot: {}", saved.location));
         Ok(())
     }
@@ -106,10 +128,21 @@ mod tests {
             recipient: Vec::new(),
             recipients_file: None,
         };
-        assert!(flags.request("a").unwrap().encoding.recipients.is_empty());
+        assert!(
+            flags
+                .request(FileSources::default(), "a")
+                .unwrap()
+                .encoding
+                .recipients
+                .is_empty()
+        );
         flags.recipient.push(recipient.parse().unwrap());
         assert_eq!(
-            flags.request("a").unwrap().encoding.recipients,
+            flags
+                .request(FileSources::default(), "a")
+                .unwrap()
+                .encoding
+                .recipients,
             flags.recipient
         );
         assert!(

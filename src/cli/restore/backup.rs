@@ -3,7 +3,10 @@
 use etcdha_backup::source::Source;
 use etcdha_backup::store::SnapshotListing;
 use etcdha_inventory::backup_files::OpenedFiles;
+use etcdha_model::ClusterSpec;
 use etcdha_model::SnapshotLocation;
+use etcdha_workflow::receipts::rotations::retired_keys_warning;
+use etcdha_workflow::run::Run;
 
 use crate::cli::error::CliError;
 use crate::cli::output::{Output, sanitize};
@@ -129,5 +132,13 @@ impl<'a> Backup<'a> {
             source,
             are_of_other_snapshot: is_of_other || self.files_from.is_some(),
         }))
+    }
+}
+
+impl Files {
+    /// Returns the warning for a plan that uses these files, if their keys were retired since.
+    pub(super) fn retired_keys_warning(&self, spec: &ClusterSpec, run: &Run) -> Option<String> {
+        let saved_at = self.source.record.as_ref()?.taken_at;
+        retired_keys_warning(spec, &run.receipts(), saved_at)
     }
 }

@@ -46,6 +46,9 @@ pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
     };
     let record = files.as_ref().and_then(|it| it.source.record.as_ref());
     let saved_cluster = record.and_then(|it| it.cluster.id.parse().ok());
+    let warning = files
+        .as_ref()
+        .and_then(|it| it.retired_keys_warning(&request.spec, &session.run));
     let scope = Scope::cluster(&request.spec);
     ensure_unlocked(&session.run, &scope, args.change)?;
     let repair = RepairRequest {
@@ -56,7 +59,11 @@ pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
         wait_seconds: request.add.wait_seconds,
     };
     let planned = lost_files::plan(request, restore.inventory, repair, &restore.file);
-    let planned = planned.map_err(etcd::observe_error)?;
+    let mut planned = planned.map_err(etcd::observe_error)?;
+    planned
+        .plan
+        .notes
+        .extend(warning.filter(|_| !planned.plan.steps.is_empty()));
     block_on(Box::pin(apply_and_report(
         planned, scope, args, session, output,
     )))?

@@ -85,6 +85,11 @@ pub(super) fn run(
     request.is_reviewed = is_reviewed(args.change, output);
     // Two members are better than none, and the report names the risk.
     request.add.allow_two = true;
+    let warnings = Vec::from_iter(
+        warning
+            .into_iter()
+            .chain(files.retired_keys_warning(&request.spec, &session.run)),
+    );
     let rebuild = RebuildRequest {
         spec: request.spec.spec.clone(),
         cluster_file: restore.file.contents,
@@ -101,14 +106,14 @@ pub(super) fn run(
         ca_place: None,
     };
     block_on(Box::pin(plan_and_apply(
-        request, rebuild, warning, source, args, session, output,
+        request, rebuild, warnings, source, args, session, output,
     )))?
 }
 
 async fn plan_and_apply(
     apply: ApplyRequest,
     request: RebuildRequest,
-    warning: Option<String>,
+    warnings: Vec<String>,
     source: &Source,
     args: &CommonArgs,
     session: &Session,
@@ -123,7 +128,7 @@ async fn plan_and_apply(
         ObserveError::Refused(refusal) => refused(refusal),
         error => etcd::observe_error(error),
     })?;
-    planned.plan.notes.splice(0..0, warning);
+    planned.plan.notes.splice(0..0, warnings);
     let (spec, first_revision) = (planned.spec.clone(), planned.first_revision);
     let snapshot = (!planned.keeps_data).then_some(snapshot);
     let change = Change::new(planned.plan.clone(), args.change, &session.run, scope);

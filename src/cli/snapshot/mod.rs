@@ -31,7 +31,7 @@ use etcdha_model::request::{Backup, SnapshotRequest};
 use etcdha_workflow::Refusal;
 pub(super) use moment_args::TypedMoment;
 
-pub(super) use save::{SavedReport, save_unreported};
+pub(super) use save::{SavedReport, file_sources, save_unreported};
 use selection::Purpose;
 use source::SourceArgs;
 

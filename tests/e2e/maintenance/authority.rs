@@ -1,4 +1,4 @@
-//! `certs renew-ca` and `certs rotate-ca`, judged by etcdctl and OpenSSL.
+//! `certs renew-ca` and the rotation of etcd's CA, judged by etcdctl and OpenSSL.
 
 use std::fs;
 use std::net::TcpStream;
@@ -56,6 +56,12 @@ pub(super) fn assert_rotated(cluster: &Installed, old: &CertificateFacts) {
         );
     }
     assert!(!old_client_works(cluster.hosts.host("e2"), PKI));
+    for key in ["server.key", "peer.key"] {
+        shell(
+            cluster.hosts.host("e2"),
+            &format!("test \"$(sha256sum <{PKI}/{key})\" != \"$(sha256sum </root/old/{key})\""),
+        );
+    }
     etcdha(&cluster.hosts, 0, "certs renew e3 --yes");
     etcdha(&cluster.hosts, 0, "certs check");
 }
@@ -106,7 +112,7 @@ fn other_clients_get_time_and_a_lost_key_is_replaced() {
         TcpStream::connect((e2.address6(), 2379)).unwrap(),
     );
     assert_has(
-        &etcdha(hosts, 3, "certs rotate-ca --yes"),
+        &etcdha(hosts, 3, "certs rotate etcd-ca --yes"),
         &other.local_addr().unwrap().ip().to_string(),
     );
     drop(other);
@@ -131,13 +137,13 @@ fn other_clients_get_time_and_a_lost_key_is_replaced() {
         output.stdout + &output.stderr
     };
     assert_has(
-        &etcdha(hosts, 3, "certs rotate-ca --yes"),
+        &etcdha(hosts, 3, "certs rotate etcd-ca --yes"),
         "ETCDHA_CA_PASSPHRASE",
     );
-    with_passphrase(0, "certs rotate-ca --keep-old --yes");
+    with_passphrase(0, "certs rotate etcd-ca --keep-old --yes");
     assert!(old_client_works(e2, "/root/old"));
     assert_has(
-        &with_passphrase(0, "certs rotate-ca --keep-old"),
+        &with_passphrase(0, "certs rotate etcd-ca --keep-old"),
         "Nothing to do",
     );
     assert_has(&with_passphrase(3, "certs renew --yes"), "[ca-rotating]");
@@ -145,7 +151,7 @@ fn other_clients_get_time_and_a_lost_key_is_replaced() {
         e1,
         &format!("grep -q 'BEGIN ENCRYPTED' {PKI}/ca-rotation.pem"),
     );
-    with_passphrase(0, "certs rotate-ca --yes");
+    with_passphrase(0, "certs rotate etcd-ca --yes");
     shell(
         e1,
         &format!("grep -q 'BEGIN ENCRYPTED' {PKI}/ca.key && ! grep -r sesame /var/lib/etcdha"),
@@ -159,9 +165,9 @@ fn other_clients_get_time_and_a_lost_key_is_replaced() {
     let old = read(e2, "ca.crt").remove(0);
     copy_client(e2);
     shell(hosts.host("e1"), &format!("rm {PKI}/ca.key"));
-    etcdha(hosts, 5, "certs rotate-ca --yes");
+    etcdha(hosts, 5, "certs rotate etcd-ca --yes");
     assert!(old_client_works(e2, PKI));
-    etcdha(hosts, 0, "certs rotate-ca --yes");
+    etcdha(hosts, 0, "certs rotate etcd-ca --yes");
     assert_rotated(&cluster, &old);
 }
 

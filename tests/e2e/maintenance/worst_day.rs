@@ -75,7 +75,7 @@ fn lose_during_rotation(lost: &str, lose: fn(&Installed, &str), exit_codes: &[i3
     let report = etcdha(hosts, 5, "doctor");
     assert_has(
         report.split("fix: ").nth(1).unwrap(),
-        "etcdha certs rotate-ca",
+        "etcdha certs rotate etcd-ca",
     );
     assert!(!report.contains("its key is also"), "{report}");
     lose(&cluster, lost);

@@ -37,6 +37,7 @@ fields:
     run: cat /proc/$(pidof -s kube-apiserver)/mounts
     shows: /in-apiserver
   apiserver.files: {value: [{path: /srv/a/file, from: addon.yaml}], run: cat /srv/a/file, shows: from-addon}
+  apiserver.encryptSecrets: {value: true, run: ps -ww -o args -C kube-apiserver, shows: pki/encryption.yaml}
   controllerManager.extraArgs: {value: [{name: v, value: '1'}], run: 'ps -ww -o args -p $(pidof -s kube-controller-manager)', shows: --v=1}
   controllerManager.extraVolumes:
     value: [{name: a, hostPath: /srv/b, mountPath: /in-manager, pathType: DirectoryOrCreate}]

@@ -125,7 +125,7 @@ impl ApiAccess {
         self.send_checked(request).await.map(drop)
     }
 
-    /// Sends a `GET` request and parses the response; `None` if there is no such object.
+    /// Sends a request and parses the response; `None` if there is no such object.
     pub(super) async fn document(
         &self,
         request: HttpRequest<'_>,

@@ -75,6 +75,15 @@ impl BootstrapToken {
     pub async fn delete_all(access: &ApiAccess) -> Result<(), ApiError> {
         access.delete(&all()).await
     }
+
+    /// Deletes all tokens of the cluster, whoever has made them.
+    pub async fn delete_of_everybody(access: &ApiAccess) -> Result<(), ApiError> {
+        access
+            .delete(&format!(
+                "{SECRETS}?fieldSelector=type%3Dbootstrap.kubernetes.io/token"
+            ))
+            .await
+    }
 }
 
 fn all() -> String {

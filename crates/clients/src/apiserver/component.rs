@@ -40,7 +40,8 @@ pub async fn component_health(
     }
 }
 
-fn url_of(argv: &[String], default_port: u16) -> Option<EtcdUrl> {
+/// Returns where the process with this command line serves, as seen from its host.
+pub fn url_of(argv: &[String], default_port: u16) -> Option<EtcdUrl> {
     let port = match values(argv, "secure-port").pop() {
         Some(port) => port.parse().ok().filter(|port| *port != 0)?,
         None => default_port,

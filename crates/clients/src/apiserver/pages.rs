@@ -1,5 +1,6 @@
 //! Reads a collection in pages, because the size of a response is limited.
 
+use etcdha_host::http::request::HttpRequest;
 use serde_json::Value;
 
 use super::access::ApiAccess;
@@ -15,6 +16,8 @@ const MAX_PAGES: usize = 10_000;
 pub struct Pages<'a> {
     access: &'a ApiAccess,
     path: &'a str,
+    /// The media type to ask for.
+    accept: Option<&'a str>,
     size: usize,
     pages: usize,
     /// The token of the next page: empty for the first one, and `None` after the last.
@@ -27,10 +30,17 @@ impl<'a> Pages<'a> {
         Self {
             access,
             path,
+            accept: None,
             size: PAGE_SIZE,
             pages: 0,
             token: Some(String::new()),
         }
+    }
+
+    /// Asks only for the metadata of each object.
+    pub(super) fn of_metadata(self) -> Self {
+        let accept = Some("application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io");
+        Self { accept, ..self }
     }
 
     /// Returns the objects of the next page; `None` after the last one. If a page is too large, it
@@ -50,7 +60,11 @@ impl<'a> Pages<'a> {
                 "{}{separator}limit={}&continue={token}",
                 self.path, self.size
             );
-            match self.access.object(&path).await {
+            let request = HttpRequest {
+                accept: self.accept,
+                ..HttpRequest::get(&path)
+            };
+            match self.access.document(request).await {
                 Err(error) if error.is_too_large() && self.size > 1 => {
                     self.size = self.size.div_ceil(4);
                 }

@@ -25,7 +25,11 @@ pub(super) fn authority(context: &Context) -> Result<&CertificateAuthority, Step
 
 /// Returns the contents of the key's file.
 pub(super) fn secret(key: &PrivateKey) -> SecretBytes {
-    SecretBytes(Zeroizing::new(key.to_pem().as_bytes().to_vec()))
+    secret_of_pem(&key.to_pem())
+}
+
+pub(super) fn secret_of_pem(key: &str) -> SecretBytes {
+    SecretBytes(Zeroizing::new(key.as_bytes().to_vec()))
 }
 
 pub(super) fn pki(error: impl std::error::Error + Send + Sync + 'static) -> StepError {

@@ -83,6 +83,7 @@ pub(super) fn repeatable(
     }
     files::write_atomic(&record, lines.collect::<String>().as_bytes(), 0o600)?;
     call()?;
+    super::cross_certificates::append(node, certificates_dir)?;
     // kubeadm syncs nothing. Without the record, nobody would repair what a power cut leaves.
     let mut directories = BTreeSet::new();
     for path in &unwritten {

@@ -52,6 +52,8 @@ pub struct HttpRequest<'a> {
     pub accept: Option<&'a str>,
     /// The user that a kube-apiserver is to take the client for.
     pub impersonate: Option<&'a str>,
+    /// The user for whom a front proxy sends the request.
+    pub remote_user: Option<&'a str>,
 }
 
 impl<'a> HttpRequest<'a> {
@@ -64,6 +66,7 @@ impl<'a> HttpRequest<'a> {
             json: None,
             accept: None,
             impersonate: None,
+            remote_user: None,
         }
     }
 }
@@ -193,8 +196,26 @@ pub async fn get_unverified(
     path: &str,
     time_limit: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    let tls = insecure_config().map_err(|error| error.to_string());
-    send_with(hosts, url, &HttpRequest::get(path), tls, time_limit).await
+    send_unverified(hosts, url, &HttpRequest::get(path), None, time_limit).await
+}
+
+/// Sends a request with a client certificate, and accepts any certificate of the server. The request
+/// must have no token, because the server is not known.
+///
+/// # Errors
+/// As [`send`].
+pub async fn send_unverified(
+    hosts: &Hosts,
+    url: &EtcdUrl,
+    request: &HttpRequest<'_>,
+    identity: Option<ClientIdentity>,
+    time_limit: Duration,
+) -> Result<HttpResponse, HttpError> {
+    let mut tls = insecure_config().map_err(|error| error.to_string());
+    if let (Ok(config), Some(identity)) = (&mut tls, identity) {
+        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity.0));
+    }
+    send_with(hosts, url, request, tls, time_limit).await
 }
 
 /// Sends a request. An error in `tls` counts only if the URL needs TLS.
@@ -276,6 +297,9 @@ async fn exchange(
     }
     if let Some(user) = request.impersonate {
         head = head.header("impersonate-user", user);
+    }
+    if let Some(user) = request.remote_user {
+        head = head.header("x-remote-user", user);
     }
     if request.method == Method::PATCH {
         head = head.header(header::CONTENT_TYPE, "application/merge-patch+json");

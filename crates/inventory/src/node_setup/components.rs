@@ -38,6 +38,28 @@ pub struct ComponentSettings {
     pub recorded: BTreeMap<Component, DeclaredNames>,
     /// The components with such settings, on the masters that were reached.
     pub found: Vec<ConfiguredComponent>,
+    /// It is collected only if the file has `apiserver.encryptSecrets`.
+    pub encryption: SecretsEncryption,
+}
+
+/// How far the encryption of Secrets has been switched on.
+#[derive(Clone, Debug, Default)]
+pub struct SecretsEncryption {
+    /// The masters that have the configuration.
+    pub masters: BTreeMap<NodeName, EncryptionState>,
+    /// What is wrong with the configuration of a master, if it can't be read.
+    pub damage: Option<String>,
+    /// True if etcd was seen to have no Secret in clear text.
+    pub is_complete: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EncryptionState {
+    /// The key only decrypts.
+    Decrypts,
+    /// The key encrypts, but the apiserver has started before that was written.
+    NeedsRestart,
+    Encrypts,
 }
 
 /// A component, with the paths on its master that its settings name.

@@ -20,7 +20,9 @@ use etcdha_pki::CertificateAuthority;
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_steps::FileExpectation;
 
-pub use components::{ComponentFacts, ComponentSettings, ConfiguredComponent};
+pub use components::{
+    ComponentFacts, ComponentSettings, ConfiguredComponent, EncryptionState, SecretsEncryption,
+};
 pub use front_end::{FrontEndHost, FrontEnds, KernelFacts, UnitFacts};
 pub use master_settings::MasterSettings;
 pub use packages::{KUBELET_UNIT, PACKAGE_PLACES, PackageHost, RUNTIME_UNIT, Runtime};

@@ -41,6 +41,10 @@ pub struct Restoring {
     pub stray_apiservers: Vec<NodeName>,
     /// True if an apiserver shows that kubeadm's ConfigMap lacks etcd's state `existing`.
     pub kubeadm_lacks_state: bool,
+    /// A master whose files show that a CA of Kubernetes was rotated, if there is one.
+    pub rotated_master: Option<NodeName>,
+    /// True if an apiserver shows that a ConfigMap has a CA which that rotation has replaced.
+    pub has_retired_ca: bool,
     /// Members of the cluster that the cluster file does not name.
     pub undeclared: Vec<UndeclaredMember>,
 }

@@ -312,7 +312,7 @@ pub(super) fn api_of(document: &Value) -> Result<KubeadmApi, String> {
 
 /// Writes a document as YAML, if that reads back as the same document.
 pub(super) fn to_text(document: &Value) -> Option<String> {
-    let text = write(&yaml(document)?);
+    let text = write(&Yaml::of(document)?);
     (parse_value(&text).as_ref() == Ok(document)).then_some(text)
 }
 
@@ -368,23 +368,6 @@ fn other_spelling<'a>(
         supersedes(other, other_value, name) || values.iter().any(|it| supersedes(name, it, other))
     });
     found.map(|(other, _)| other.as_str())
-}
-
-/// Converts a value for writing. Fails on nulls and fractions, which kubeadm never writes.
-fn yaml(value: &Value) -> Option<Yaml> {
-    Some(match value {
-        Value::Null => return None,
-        Value::Bool(value) => Yaml::Bool(*value),
-        Value::Number(number) => Yaml::Int(number.as_i64()?),
-        Value::String(text) => Yaml::text(text),
-        Value::Array(items) => Yaml::List(items.iter().map(yaml).collect::<Option<_>>()?),
-        Value::Object(fields) => {
-            let fields = fields
-                .iter()
-                .map(|(key, value)| Some((key.clone(), yaml(value)?)));
-            Yaml::Named(fields.collect::<Option<_>>()?)
-        }
-    })
 }
 
 #[cfg(test)]

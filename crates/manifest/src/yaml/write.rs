@@ -26,6 +26,24 @@ impl Yaml {
         Self::Text(text.into())
     }
 
+    /// Converts a value for writing. Fails on nulls and fractions, which Kubernetes' own tools never write.
+    pub(crate) fn of(value: &serde_json::Value) -> Option<Self> {
+        use serde_json::Value;
+        Some(match value {
+            Value::Null => return None,
+            Value::Bool(value) => Self::Bool(*value),
+            Value::Number(number) => Self::Int(number.as_i64()?),
+            Value::String(text) => Self::text(text),
+            Value::Array(items) => Self::List(items.iter().map(Self::of).collect::<Option<_>>()?),
+            Value::Object(fields) => {
+                let fields = fields
+                    .iter()
+                    .map(|(key, value)| Some((key.clone(), Self::of(value)?)));
+                Self::Named(fields.collect::<Option<_>>()?)
+            }
+        })
+    }
+
     fn scalar(&self) -> Option<String> {
         match self {
             Self::Bool(value) => Some(value.to_string()),

@@ -7,7 +7,7 @@ mod node;
 mod pod;
 mod process;
 
-pub use config_map::config_map_path;
+pub use config_map::{PUBLISHED_CAS, PublishedCa, config_map_path};
 pub use dns::{ClusterDns, DEPLOYMENTS, DnsDeployment};
 pub use health::{ComponentHealth, ProbeResult, ProxySync};
 pub use node::{ListedNode, NodeRemoval, NodeState};

@@ -15,7 +15,9 @@ use std::fmt;
 use crate::{EtcdVersion, Fix, NodeName, Revision};
 
 pub use apiservers::{EtcdTlsFiles, RepointRequest, ServerSelection};
-pub use certificates::{CertificateRequest, Existing, IssueRequest, RotateOptions};
+pub use certificates::{
+    CertificateRequest, Existing, IssueRequest, Key, KeyChoice, KeysRequest, RotateOptions,
+};
 pub use command::Command;
 pub use members::{AddRequest, ExistingMembers, KubeletRedirect, RemoveRequest, RestartInApply};
 pub use tools::{FrontEndRequest, Query, SetupRequest, SnapshotRequest};

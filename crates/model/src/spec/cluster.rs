@@ -358,11 +358,31 @@ impl ClusterSpec {
     /// Returns the settings of the apiserver, the controller manager and the scheduler, each with its
     /// key in the cluster file.
     pub fn components(&self) -> [(&'static str, ComponentSpec); 3] {
+        let mut apiserver = self.apiserver.settings();
+        let name = ApiserverSpec::ENCRYPTION_FLAG;
+        if let Some(file) = self
+            .encryption_file()
+            .filter(|_| apiserver.values_of(name).is_empty())
+        {
+            apiserver.extra_args.push(super::etcd::ExtraArg {
+                name: name.to_owned(),
+                value: file.display().to_string(),
+            });
+        }
         [
-            ("apiserver", self.apiserver.settings()),
+            ("apiserver", apiserver),
             ("controllerManager", self.controller_manager.clone()),
             ("scheduler", self.scheduler.clone()),
         ]
+    }
+
+    /// Returns the masters' encryption configuration, if the file asks for one.
+    pub fn encryption_file(&self) -> Option<PathBuf> {
+        self.apiserver.encrypt_secrets.then(|| {
+            self.pki
+                .kubernetes_dir()
+                .join(ApiserverSpec::ENCRYPTION_FILE)
+        })
     }
 
     /// The address at which every node reaches an apiserver.

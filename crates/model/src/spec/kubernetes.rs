@@ -37,6 +37,9 @@ pub struct ApiserverSpec {
     pub extra_volumes: Vec<ExtraVolume>,
     /// Files that are copied to each master. It restarts when one of them changes.
     pub files: Vec<ComponentFile>,
+    /// Whether Secrets are encrypted in etcd, with a key that only the masters have. It can't be switched
+    /// off again.
+    pub encrypt_secrets: bool,
 }
 
 impl Default for ApiserverSpec {
@@ -48,11 +51,17 @@ impl Default for ApiserverSpec {
             extra_args: Vec::new(),
             extra_volumes: Vec::new(),
             files: Vec::new(),
+            encrypt_secrets: false,
         }
     }
 }
 
 impl ApiserverSpec {
+    /// The flag that names the encryption configuration.
+    pub const ENCRYPTION_FLAG: &str = "encryption-provider-config";
+    /// The name of the configuration that `encrypt_secrets` stands for, among the certificates.
+    pub const ENCRYPTION_FILE: &str = "encryption.yaml";
+
     /// Returns the settings that every component of the control plane has.
     pub fn settings(&self) -> ComponentSpec {
         ComponentSpec {

@@ -12,6 +12,7 @@ pub(super) const APISERVER: &[&str] = &[
     "extraArgs",
     "extraVolumes",
     "files",
+    "encryptSecrets",
 ];
 /// Keys of the section `kubernetes`.
 pub(super) const KUBERNETES: &[&str] = &["version", "imageRepository", "proxyMode"];
@@ -32,6 +33,8 @@ pub(super) fn apiserver(reader: &mut Reader<'_>, root: &Section<'_>) -> Apiserve
     apiserver.control_plane_endpoint = section.parsed(reader, "controlPlaneEndpoint", ENDPOINT);
     apiserver.cert_sans = texts(reader, &section, "certSANs");
     apiserver.set_settings(super::parse_components::settings(reader, &section));
+    apiserver.encrypt_secrets =
+        super::parse_frontend::boolean(reader, &section, "encryptSecrets").unwrap_or_default();
     apiserver
 }
 

@@ -126,6 +126,14 @@ impl PkiLayout {
 }
 
 impl PkiSpec {
+    /// Returns kubeadm's directory of certificates. With another layout, the declared one is etcd's alone.
+    pub fn kubernetes_dir(&self) -> PathBuf {
+        match self.layout {
+            PkiLayout::Kubeadm => self.host_dir.clone(),
+            PkiLayout::Cfssl => Self::default().host_dir,
+        }
+    }
+
     /// kubeadm's default directory for certificates.
     pub const KUBEADM_DIR: &str = "/etc/kubernetes/pki";
 }

@@ -77,6 +77,9 @@ fn apiserver(text: &mut Text, apiserver: &ApiserverSpec) {
         "[{name: audit-log-maxage, value: \"30\"}]",
     );
     volumes_and_files(text, &apiserver.settings());
+    if apiserver.encrypt_secrets {
+        text.field("encryptSecrets", true, false);
+    }
 }
 
 fn volumes_and_files(text: &mut Text, component: &ComponentSpec) {

@@ -5,7 +5,7 @@ use etcdha_model::{NodeName, Refusal, RefusalId};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_steps::Plan;
 
-use super::cert_lifetime::{Renewal, renew, rotate};
+use super::cert_lifetime::{Renewal, keys, renew, rotate};
 use super::{issue, planning, try_restarts};
 use crate::Options;
 use crate::guards::known::{ensure_reached, require_present};
@@ -33,6 +33,11 @@ pub(super) fn plan(
             Ok(renew::plan_authorities(&renewal()?, *validity)?.plan)
         }
         CertificateRequest::RotateCa(rotation) => Ok(rotate::plan(&renewal()?, *rotation)?.plan),
+        CertificateRequest::RotateKeys(request) => {
+            let mut course = keys::Course::of(inventory, options, request.options)?;
+            Ok(course.plan(inventory, options)?.0)
+        }
+        CertificateRequest::RepairRotation => keys::repair::plan(&renewal()?),
     }
 }
 
@@ -85,7 +90,8 @@ pub(super) fn try_guards(
             no_rotation()?;
             try_restarts(options, inventory, None)
         }
-        CertificateRequest::RotateCa(_) => {
+        CertificateRequest::RepairRotation => no_rotation(),
+        CertificateRequest::RotateCa(_) | CertificateRequest::RotateKeys(_) => {
             ensure_hosts_reached(inventory, &[])?;
             try_restarts(options, inventory, None)
         }

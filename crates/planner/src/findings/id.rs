@@ -64,7 +64,7 @@ finding_ids! {
     RunInProgress "run-in-progress" Runs Notice;
     /// A change was interrupted, and blocks all others.
     RunUnfinished "run-unfinished" Runs Warning;
-    /// A rotation of etcd's CA has not been finished.
+    /// A rotation of keys has not been finished.
     RotationUnfinished "rotation-unfinished" Runs Warning;
     /// A host may still have the files that start a removed member.
     RemovedMemberFiles "removed-member-files" Runs Warning;
@@ -78,6 +78,12 @@ finding_ids! {
     OwnKubeconfigExpires "own-kubeconfig-expires" Certificates Warning;
     /// The operator's own kubeconfig names a server for which an apiserver's certificate is not valid.
     OwnKubeconfigServer "own-kubeconfig-server" Certificates Warning;
+    /// A ConfigMap has a CA that a rotation has replaced, as after the restore of an earlier backup.
+    RetiredCaTrusted "retired-ca-trusted" Certificates Warning;
+    /// kubeadm has dropped the cross certificate that pods from before a rotation need.
+    CrossCertificateMissing "cross-certificate-missing" Certificates Warning;
+    /// Pods have run since before Kubernetes' CA was rotated.
+    PodsTrustOldCa "pods-trust-old-ca" Certificates Notice;
     /// The self-signed certificate that a kubelet serves has expired.
     KubeletServingExpired "kubelet-serving-expired" Certificates Notice;
     /// The certificates of a host could not be read.

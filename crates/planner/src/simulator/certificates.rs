@@ -6,7 +6,12 @@ use etcdha_inventory::issuance::CaState;
 use etcdha_inventory::{Fact, Inventory, PairState};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_steps::{InstallCa, LeafIssue, MakeLeaves, ReplaceCertificates, StoreCa, StorePart};
+use etcdha_steps::certificate_file::replace_ca;
+use etcdha_steps::key_rotation::{RotationRecord, RotationStage};
+use etcdha_steps::{
+    CopyFromMaster, InstallCa, InstallKey, LeafIssue, MakeLeaves, RecordPart, RecordRotation,
+    ReplaceCertificates, StoreCa, StorePart,
+};
 
 use super::services::add_file;
 
@@ -76,6 +81,78 @@ pub(super) fn store_ca(inventory: &mut Inventory, store: &StoreCa) {
             inventory.rotation_state = Fact::NotCollected;
         }
     }
+}
+
+/// A stage counts as done with the record of the last master.
+pub(super) fn record_rotation(
+    inventory: &mut Inventory,
+    node: Option<&NodeName>,
+    record: &RecordRotation,
+) {
+    let Some((facts, node)) = inventory.keys.known_mut().zip(node) else {
+        return;
+    };
+    let Some(rotation) = &mut facts.rotation else {
+        return;
+    };
+    match &record.part {
+        RecordPart::Begin { .. } => drop(rotation.holders.insert(node.clone())),
+        RecordPart::Done(stage) if facts.masters.last().is_some_and(|last| last.name == *node) => {
+            rotation.record.done = Some(*stage);
+        }
+        RecordPart::Done(_) => {}
+        RecordPart::End => {
+            rotation.holders.remove(node);
+            if rotation.holders.is_empty() {
+                facts.rotation = None;
+            }
+        }
+    }
+}
+
+pub(super) fn copy_record(
+    inventory: &mut Inventory,
+    node: Option<&NodeName>,
+    copy: &CopyFromMaster,
+) {
+    let rotation = inventory
+        .keys
+        .known_mut()
+        .and_then(|facts| facts.rotation.as_mut());
+    if let Some(rotation) = rotation.filter(|_| {
+        copy.paths
+            .iter()
+            .any(|path| path.ends_with(RotationRecord::FILE_NAME))
+    }) {
+        rotation.holders.extend(node.cloned());
+    }
+}
+
+/// No plan depends on the contents of the files with the other keys.
+pub(super) fn install_key(
+    inventory: &mut Inventory,
+    node: Option<&NodeName>,
+    install: &InstallKey,
+) {
+    let rotation = inventory
+        .keys
+        .known()
+        .and_then(|facts| facts.rotation.as_ref());
+    let ca = rotation.and_then(|rotation| rotation.authorities.get(&install.key));
+    let (Some(ca), Some(found), RotationStage::Retire) =
+        (ca, inventory.certificate_use.known_mut(), install.stage)
+    else {
+        return;
+    };
+    let path = install.directory.join(format!("{}.crt", install.key));
+    let files = found
+        .stored
+        .files
+        .iter_mut()
+        .filter(|file| Some(&file.node) == node && file.path == path);
+    files
+        .flat_map(|file| &mut file.chains)
+        .for_each(|bundle| replace_ca(bundle, &ca.old, &ca.new));
 }
 
 pub(super) fn replace_files(

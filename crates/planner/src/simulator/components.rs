@@ -1,10 +1,12 @@
 //! The effect of steps on the settings of the apiservers, controller managers and schedulers.
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::node_setup::{ConfiguredComponent, FoundFile};
+use etcdha_inventory::node_setup::{ConfiguredComponent, EncryptionState, FoundFile};
 use etcdha_manifest::kubeadm::component::ComponentPod;
-use etcdha_model::NodeName;
-use etcdha_steps::{ChangeComponent, ProveComponent, RecordSettings};
+use etcdha_model::{ApiserverSpec, NodeName};
+use etcdha_steps::{
+    ChangeComponent, CopyFromMaster, EncryptSecrets, ProveComponent, RecordSettings,
+};
 
 pub(super) fn record(inventory: &mut Inventory, record: &RecordSettings) {
     if let Some(settings) = inventory.node_setup.components.known_mut() {
@@ -38,6 +40,12 @@ pub(super) fn change(inventory: &mut Inventory, on: Option<&NodeName>, change: &
 }
 
 pub(super) fn start(inventory: &mut Inventory, on: Option<&NodeName>, proof: &ProveComponent) {
+    if let Some((settings, on)) = inventory.node_setup.components.known_mut().zip(on)
+        && let Some(state @ EncryptionState::NeedsRestart) = settings.encryption.masters.get_mut(on)
+        && matches!(proof.serves, etcdha_steps::Serves::Apiserver(_))
+    {
+        *state = EncryptionState::Encrypts;
+    }
     if let Some(found) =
         on_node(inventory, on).find(|found| found.facts.component.name() == proof.serves.program())
     {
@@ -46,6 +54,35 @@ pub(super) fn start(inventory: &mut Inventory, on: Option<&NodeName>, proof: &Pr
             manifest.and_then(|file| ComponentPod::parse(found.facts.component, &file.bytes).ok());
         found.facts.running = Vec::from_iter(pod.map(|pod| pod.flags().clone()));
         found.processes = vec![proof.old_processes.iter().max().map_or(1, |id| id + 1)];
+    }
+}
+
+pub(super) fn encrypt(inventory: &mut Inventory, on: Option<&NodeName>, step: &EncryptSecrets) {
+    if let Some((settings, on)) = inventory.node_setup.components.known_mut().zip(on) {
+        let state = if step.encrypts {
+            EncryptionState::NeedsRestart
+        } else {
+            EncryptionState::Decrypts
+        };
+        settings.encryption.masters.insert(on.clone(), state);
+    }
+}
+
+pub(super) fn copy_key(inventory: &mut Inventory, on: Option<&NodeName>, copy: &CopyFromMaster) {
+    if let Some((settings, on)) = inventory.node_setup.components.known_mut().zip(on)
+        && copy
+            .paths
+            .iter()
+            .any(|path| path.ends_with(ApiserverSpec::ENCRYPTION_FILE))
+        && let Some(state) = settings.encryption.masters.get(&copy.from).copied()
+    {
+        settings.encryption.masters.insert(on.clone(), state);
+    }
+}
+
+pub(super) fn rewrite_secrets(inventory: &mut Inventory) {
+    if let Some(settings) = inventory.node_setup.components.known_mut() {
+        settings.encryption.is_complete = true;
     }
 }
 

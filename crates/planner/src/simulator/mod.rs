@@ -91,6 +91,8 @@ impl Simulator {
                 joining::give_ca(inventory, on);
             }
             Action::StoreCa(store) => certificates::store_ca(inventory, store),
+            Action::RecordRotation(record) => certificates::record_rotation(inventory, on, record),
+            Action::InstallKey(install) => certificates::install_key(inventory, on, install),
             Action::ReplaceCertificates(replace) => {
                 certificates::replace_files(inventory, on, replace);
             }
@@ -175,6 +177,8 @@ impl Simulator {
             Action::RecordSettings(record) => components::record(inventory, record),
             Action::ChangeComponent(change) => components::change(inventory, on, change),
             Action::ProveComponent(proof) => components::start(inventory, on, proof),
+            Action::EncryptSecrets(step) => components::encrypt(inventory, on, step),
+            Action::RewriteEncrypted(_) => components::rewrite_secrets(inventory),
             Action::SpreadDns(_) => kubernetes::spread_dns(inventory),
             Action::SetKubeadmState(_) => {
                 if let Some(view) = inventory.kubernetes.known_mut() {
@@ -189,6 +193,8 @@ impl Simulator {
                 nodes::copy_shared_files(inventory, on);
                 disks::copy(inventory, &step.on, copy);
                 joining::copy_ca(inventory, on, copy);
+                components::copy_key(inventory, on, copy);
+                certificates::copy_record(inventory, on, copy);
             }
             Action::KubeadmJoin(join) if join.part == JoinPart::Node => {
                 nodes::join(inventory, on, true);
@@ -252,6 +258,8 @@ impl Simulator {
             | Action::WaitClusterVersion(_)
             | Action::WaitLease(_)
             | Action::VerifyServed(_)
+            | Action::WaitTokens(_)
+            | Action::VerifyKeys(_)
             | Action::VerifyTrust(_) => {}
             // No later phase is planned from what these change.
             Action::PlaceCertificates(_)
@@ -272,6 +280,8 @@ impl Simulator {
             | Action::ReleaseLeadership(_)
             | Action::PullImage(_)
             | Action::JoinWithToken(_)
+            | Action::RefillTokens(_)
+            | Action::RetireCas(_)
             | Action::ForceRaftSnapshot(_)
             | Action::SetClusterInfoCa(_) => {}
         }

@@ -26,6 +26,7 @@ mod drain_node;
 mod edit_kube_proxy;
 mod enable_downgrade;
 mod enable_unit;
+mod encrypt_secrets;
 mod expectation;
 mod first_segment;
 mod first_snapshot;
@@ -33,6 +34,7 @@ mod force_raft_snapshot;
 mod import_images;
 mod install_ca;
 mod install_files;
+mod install_key;
 mod install_program;
 mod install_service;
 mod join_with_token;
@@ -55,7 +57,9 @@ mod publish_frontend;
 mod pull_image;
 mod put_files;
 mod record_removal;
+mod record_rotation;
 mod record_settings;
+mod refill_tokens;
 mod release_leadership;
 mod reload_service;
 mod remove_dir;
@@ -73,8 +77,10 @@ mod restore_data_dir;
 mod restore_labels;
 mod restore_mark;
 mod resume_program;
+mod retire_cas;
 mod retire_member;
 mod revive_service;
+mod rewrite_encrypted;
 mod set_cluster_info_ca;
 mod set_config_map_server;
 mod set_drained;
@@ -93,6 +99,7 @@ mod store_ca;
 mod swap_data;
 mod update_kubeadm_config;
 mod update_member;
+mod verify_keys;
 mod verify_members;
 mod verify_no_writes;
 mod verify_one_owner;
@@ -113,6 +120,7 @@ mod wait_restored;
 mod wait_started;
 mod wait_stopped;
 mod wait_tls;
+mod wait_tokens;
 mod wait_tried;
 mod write_crl;
 mod write_file;
@@ -146,6 +154,7 @@ pub use drain_node::DrainNode;
 pub use edit_kube_proxy::{EditKubeProxy, KubeProxyEdit};
 pub use enable_downgrade::EnableDowngrade;
 pub use enable_unit::EnableUnit;
+pub use encrypt_secrets::EncryptSecrets;
 pub use expectation::{FileExpectation, sha256};
 pub use first_segment::FirstSegment;
 pub use first_snapshot::FirstSnapshot;
@@ -153,6 +162,7 @@ pub use force_raft_snapshot::ForceRaftSnapshot;
 pub use import_images::ImportImages;
 pub use install_ca::{CaTarget, InstallCa};
 pub use install_files::{FileToInstall, InstallFiles};
+pub use install_key::InstallKey;
 pub use install_program::InstallProgram;
 pub use install_service::{InstallService, PackageManager};
 pub use join_with_token::{JoinToken, JoinWithToken};
@@ -175,7 +185,9 @@ pub use publish_frontend::PublishFrontend;
 pub use pull_image::PullImage;
 pub use put_files::{FileToPut, PutFiles};
 pub use record_removal::RecordRemoval;
+pub use record_rotation::{RecordPart, RecordRotation};
 pub use record_settings::RecordSettings;
+pub use refill_tokens::RefillTokens;
 pub use release_leadership::ReleaseLeadership;
 pub use reload_service::ReloadService;
 pub use remove_dir::RemoveDir;
@@ -185,7 +197,7 @@ pub use remove_segments::RemoveSegments;
 pub use remove_snapshot::RemoveSnapshot;
 pub use remove_upload::RemoveUpload;
 pub use replace_address::ReplaceAddress;
-pub use replace_certificates::ReplaceCertificates;
+pub use replace_certificates::{NewKey, ReplaceCertificates};
 pub use repoint_apiserver::Repoint;
 pub use restart_member::RestartMember;
 pub use restart_program::{RestartProgram, Starter};
@@ -193,8 +205,10 @@ pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, Targ
 pub use restore_labels::RestoreLabels;
 pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
 pub use resume_program::ResumeProgram;
+pub use retire_cas::RetireCas;
 pub use retire_member::{REMOVED, RetireMember, Supervisor};
 pub use revive_service::ReviveService;
+pub use rewrite_encrypted::RewriteEncrypted;
 pub use set_cluster_info_ca::SetClusterInfoCa;
 pub use set_config_map_server::SetConfigMapServer;
 pub use set_drained::{SetDrained, verb};
@@ -213,6 +227,7 @@ pub use store_ca::{StoreCa, StorePart};
 pub use swap_data::{DataSwap, SwapPaths};
 pub use update_kubeadm_config::UpdateKubeadmConfig;
 pub use update_member::UpdateMember;
+pub use verify_keys::VerifyKeys;
 pub use verify_members::VerifyMembers;
 pub use verify_no_writes::VerifyNoWrites;
 pub use verify_one_owner::VerifyOneOwner;
@@ -233,6 +248,7 @@ pub use wait_restored::{RestoredCluster, RestoredMember, WaitRestored};
 pub use wait_started::WaitStarted;
 pub use wait_stopped::WaitStopped;
 pub use wait_tls::WaitTls;
+pub use wait_tokens::WaitTokens;
 pub use wait_tried::WaitTried;
 pub use write_crl::{CrlParams, CrlWrite};
 pub use write_file::WriteFile;
@@ -475,7 +491,7 @@ actions! {
     EnableDowngrade(EnableDowngrade),
     /// Waits until the cluster and its databases are at a minor release.
     WaitClusterVersion(WaitClusterVersion),
-    /// Replaces the certificates in files, and keeps their keys.
+    /// Replaces the certificates in files, and their keys if there are new ones.
     ReplaceCertificates(ReplaceCertificates),
     /// Restarts a static pod or a service as it is.
     RestartProgram(RestartProgram),
@@ -489,6 +505,22 @@ actions! {
     SetClusterInfoCa(SetClusterInfoCa),
     /// Writes the file that holds the next CA during a rotation, installs its key, or removes it.
     StoreCa(StoreCa),
+    /// Writes, updates or removes a master's record of a rotation of Kubernetes' keys.
+    RecordRotation(RecordRotation),
+    /// Gives a master's files the state that one key has in a stage of its rotation.
+    InstallKey(InstallKey),
+    /// Creates a master's encryption configuration, or lets its key encrypt.
+    EncryptSecrets(EncryptSecrets),
+    /// Writes all encrypted objects again with the new key.
+    RewriteEncrypted(Box<RewriteEncrypted>),
+    /// Waits until the pods of a node have read tokens of the new key.
+    WaitTokens(WaitTokens),
+    /// Replaces the tokens in token Secrets.
+    RefillTokens(RefillTokens),
+    /// Takes replaced CAs out of the ConfigMaps that keep them.
+    RetireCas(RetireCas),
+    /// Proves that the servers of a node accept only the new keys.
+    VerifyKeys(Box<VerifyKeys>),
     /// Copies a directory of keys on its host, before another step deletes it.
     KeepDirectory(KeepDirectory),
     /// Lets a frozen program go on.

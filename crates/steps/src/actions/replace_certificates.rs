@@ -1,8 +1,11 @@
-//! Replaces the certificates in files, and keeps their keys.
+//! Replaces the certificates in files, and their keys if there are new ones.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use etcdha_pki::PrivateKey;
 use serde::{Deserialize, Serialize};
 
 use super::Description;
@@ -21,6 +24,17 @@ pub struct ReplaceCertificates {
     /// For each, what it must hold now and what it gets.
     #[serde(skip)]
     pub edits: Transient<Vec<[Vec<Chain>; 2]>>,
+    /// The new keys, by the paths of their certificates.
+    #[serde(skip)]
+    pub keys: Transient<BTreeMap<PathBuf, NewKey>>,
+}
+
+/// A key that so far exists only in the memory of its host.
+#[derive(Clone, Debug)]
+pub struct NewKey {
+    /// Its file, which may be that of its certificate.
+    pub path: PathBuf,
+    pub key: Arc<PrivateKey>,
 }
 
 impl fmt::Display for ReplaceCertificates {

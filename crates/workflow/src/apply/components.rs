@@ -47,9 +47,15 @@ pub(super) async fn add(
                 .extend(found.into_iter().collect::<Result<Vec<_>, _>>()?);
         }
     }
+    settings.encryption = Box::pin(super::encryption::observe(request, &settings)).await?;
     let planning = request.planning();
     if is_restart_due(&planning, facts, &settings)? && !planning.no_restart {
-        let parts = [&order::NEEDS[..], &Surroundings::NEEDS].concat();
+        let parts = [
+            &order::NEEDS[..],
+            &Surroundings::NEEDS,
+            &[etcdha_inventory::Part::Rotation],
+        ]
+        .concat();
         *inventory = request.with_members(inventory.clone(), &parts, &request.etcd()?)?;
     }
     inventory.node_setup.components = if settings.found.is_empty() {

@@ -13,6 +13,7 @@ pub(crate) mod check_hosts;
 mod components;
 pub(crate) mod create;
 mod declare;
+mod encryption;
 pub(crate) mod endpoint;
 mod etcd_changes;
 mod etcd_only;

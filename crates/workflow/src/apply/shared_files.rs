@@ -17,6 +17,7 @@ use etcdha_model::node_path;
 use etcdha_steps::CopyFromMaster;
 
 use crate::Cluster;
+use crate::certs::retired;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::pod_files::{add_pod, files_below};
 
@@ -34,6 +35,7 @@ pub(super) fn list(
         let is_operators = node_path(&declared).is_none() && stat::is_file(&declared)?;
         keys.extend((!is_operators || stat::exists(source.path(&key))?).then_some(key));
     }
+    keys.extend(retired::cross_files(source, config.certificates_dir())?);
     for path in keys {
         match digest(source.path(&path))? {
             Some(digest) => drop(found.files.insert(path, Some(digest))),

@@ -4,6 +4,8 @@
 //! it. Collecting them needs only ssh, so it works after the certificates have expired.
 
 mod cluster_info;
+pub mod keys;
+mod leaf_keys;
 mod observe;
 mod protection;
 pub mod requests;
@@ -20,16 +22,16 @@ use etcdha_planner::commands::cert_lifetime::renew::{self, Renewed};
 use etcdha_planner::commands::cert_lifetime::rotate::{self, Planned};
 use etcdha_planner::commands::cert_lifetime::{Renewal, Stop, ensure_intact};
 use etcdha_planner::request::RotateOptions;
-use etcdha_steps::certificate_file::pem;
+use etcdha_steps::certificate_file::{Chain, pem};
 use etcdha_steps::{Action, Step};
 use jiff::SignedDuration;
 
 use self::rotation::{KeySteps, Rotation};
-use crate::ObserveError;
 use crate::certs::rotation_file::rotation_fact;
 use crate::maintenance::{self, RollingRequest};
 use crate::receipts::store::read_all;
 use crate::run::Run;
+use crate::{Cluster, ObserveError};
 
 pub use observe::observe;
 
@@ -111,7 +113,7 @@ pub async fn renew_authorities(
     plan_with_members(request, inventory_of(request, found), access, plan).await
 }
 
-/// Plans the next part of `certs rotate-ca`. Returns the access that works during all its steps, too.
+/// Plans the next part of `certs rotate etcd-ca`. Returns the access that works during all its steps, too.
 ///
 /// # Errors
 /// The cluster does not work, has other clients, or its CA is not etcd's alone.
@@ -127,8 +129,25 @@ pub async fn rotate(
     // No key is made for a rotation that can't begin.
     ensure_intact(&Renewal::of(&inventory, &request.options())?)?;
     let rotation = Rotation::open(spec, found, options.for_peers, passphrase)?;
+    add_etcd_rotation(spec, rotation, found, access, &mut inventory)?;
+    let plan = |renewal: &Renewal<'_>| rotate::plan(renewal, options);
+    let planned = plan_with_members(request, inventory.clone(), access, plan).await?;
+    let access = access_during_rotation(access, &inventory, planned.own_chain.as_ref());
+    Ok((planned, access))
+}
+
+/// Adds the state of a rotation of etcd's CA to an inventory, and new keys for the old leaves.
+fn add_etcd_rotation(
+    spec: &Cluster,
+    rotation: Rotation<'_>,
+    found: &CertificateUse,
+    access: &ClusterAccess,
+    inventory: &mut Inventory,
+) -> Result<(), ObserveError> {
     let KeySteps { begin, install } = rotation.key_steps(spec, found)?;
-    let both = pem(&[rotation.new.clone(), rotation.old.clone()]);
+    if let Some(certificates) = inventory.certificate_use.known_mut() {
+        leaf_keys::add(spec, certificates, &rotation.old)?;
+    }
     let identity = access.tls.as_ref().and_then(|tls| tls.identity.as_ref());
     inventory.rotation_state = Fact::Known(RotationState {
         begin,
@@ -137,19 +156,28 @@ pub async fn rotate(
         other_clients: rotation::other_clients(spec, found)?,
         left_behind: rotation::left_behind(spec, found, &rotation.old)?,
         own_certificate: identity.and_then(|(file, _)| first_certificate(file).ok()),
+        old_authority: rotation.old_authority(spec, found)?,
         authority: Arc::new(rotation.authority),
         new: rotation.new,
         old: rotation.old,
         old_leaves: rotation.old_leaves,
     });
-    let plan = |renewal: &Renewal<'_>| rotate::plan(renewal, options);
-    let planned = plan_with_members(request, inventory, access, plan).await?;
+    Ok(())
+}
+
+/// Returns an access that trusts both of etcd's CAs, and presents `own_chain` if there is one.
+fn access_during_rotation(
+    access: &ClusterAccess,
+    inventory: &Inventory,
+    own_chain: Option<&Chain>,
+) -> ClusterAccess {
     let mut access = access.clone();
-    if let Some(tls) = &mut access.tls {
+    if let Some((tls, rotation)) = access.tls.as_mut().zip(inventory.rotation_state.known()) {
+        let both = pem(&[rotation.new.clone(), rotation.old.clone()]);
         tls.ca = [both.as_bytes(), &tls.ca].concat();
-        if let Some(((file, _), chain)) = tls.identity.as_mut().zip(planned.own_chain.as_ref()) {
+        if let Some(((file, _), chain)) = tls.identity.as_mut().zip(own_chain) {
             *file = pem(chain).into();
         }
     }
-    Ok((planned, access))
+    access
 }

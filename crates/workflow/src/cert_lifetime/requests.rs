@@ -12,7 +12,7 @@ use etcdha_engine::{load_credentials, parse_key};
 use etcdha_host::client_key::{ClientIdentity, KeyFile};
 use etcdha_host::files;
 use etcdha_host::node::Node;
-use etcdha_inventory::certificate_files::{CertificateFile, CertificateUse, ETCD};
+use etcdha_inventory::certificate_files::{CertificateFile, CertificateUse};
 use etcdha_model::{NodeName, RefusalId, counted};
 use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
 use etcdha_pki::{Name, San, SigningRequest, key_beside};
@@ -64,7 +64,7 @@ pub fn plan(
             if requests.iter().any(|request| request.certificate == *leaf) {
                 continue;
             }
-            let (key_path, wanted) = signing_request(spec, observed, file, leaf)?;
+            let (key_path, wanted) = signing_request(spec, file, leaf)?;
             let path = unused_path(&directory(spec).join(node.as_str()), &file.path, &requests);
             let old = files::read_optional(&path)?;
             let found = old
@@ -137,7 +137,6 @@ fn unused_path(directory: &Path, file: &Path, taken: &[RenewalRequest]) -> PathB
 /// Returns the path of a certificate's key, and a request with its subject and names. The node signs it.
 fn signing_request(
     spec: &Cluster,
-    observed: &CertificateUse,
     file: &CertificateFile,
     leaf: &CertificateFacts,
 ) -> Result<(PathBuf, SigningRequest), Refusal> {
@@ -146,8 +145,7 @@ fn signing_request(
         let fix = "put its unencrypted key beside it, or name only the other nodes";
         Refusal::new(RefusalId::KeyUnusable, what, fix)
     };
-    let (path, key) =
-        read_key(&node_of(spec, file), observed, file).map_err(|why| unusable(&why))?;
+    let (path, key) = read_key(&node_of(spec, file), file).map_err(|why| unusable(&why))?;
     ClientIdentity::from_pem(pem(std::slice::from_ref(leaf)).as_bytes(), &key)
         .map_err(|error| unusable(&error))?;
     let key = parse_key(&key, None).map_err(|error| unusable(&error))?;
@@ -161,11 +159,7 @@ fn signing_request(
     Ok((path, request))
 }
 
-fn read_key(
-    node: &Node,
-    observed: &CertificateUse,
-    file: &CertificateFile,
-) -> Result<(PathBuf, KeyFile), String> {
+fn read_key(node: &Node, file: &CertificateFile) -> Result<(PathBuf, KeyFile), String> {
     if file
         .path
         .extension()
@@ -180,16 +174,7 @@ fn read_key(
         let (_, key) = credentials.identity.ok_or("it has no key")?;
         return Ok((file.path.clone(), key));
     }
-    let etcd = observed.programs.get(&(node.name.clone(), ETCD));
-    let setup = etcd.and_then(|program| program.setup.as_ref());
-    let mut pairs = ["", "peer-"]
-        .into_iter()
-        .filter_map(|prefix| setup?.pair(prefix));
-    let path = match pairs.find(|pair| pair.cert == file.path) {
-        Some(pair) => pair.key,
-        None if file.is_kubelets_own() => file.path.clone(),
-        None => key_beside(&file.path),
-    };
+    let path = file.key.clone().unwrap_or_else(|| key_beside(&file.path));
     let key =
         KeyFile::read(node.path(&path)).map_err(|error| format!("{error}: {}", error.source))?;
     Ok((path, key))

@@ -1,7 +1,6 @@
 //! The state of a rotation: one file beside the CA's key, from its first step to its last.
 //!
-//! It holds the new key, the new CA, the old CA, and the old leaves, with which the last gate
-//! proves that the old CA is refused. The key is encrypted there if it will be so anywhere.
+//! It holds the new key, the new CA, the old CA, and the old leaves. The key is encrypted there if it will be so anywhere.
 //!
 //! Separate CAs for clients and peers are rotated one at a time, and the old CA in the file says
 //! which. The file is looked for on every member that answers, because operators may name different
@@ -9,8 +8,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use etcdha_engine::{generate_key, kept_key_suffix, kept_path};
+use etcdha_engine::{generate_key, kept_key_suffix, kept_path, parse_key};
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::node::check::clients;
@@ -299,6 +300,47 @@ impl<'a> Rotation<'a> {
             note += &format!(", and the old certificate as {kept_cert}");
         }
         Ok(Some(note + "."))
+    }
+
+    /// Returns the old CA with its key. An earlier run has kept that key beside the new one.
+    pub(super) fn old_authority(
+        &self,
+        spec: &Cluster,
+        observed: &CertificateUse,
+    ) -> Result<Option<Arc<CertificateAuthority>>, FileError> {
+        if let Some(found) = observed
+            .authorities
+            .iter()
+            .find(|found| found.is_subject_of(&self.old))
+        {
+            return Ok(Some(found.clone()));
+        }
+        let own = if self.is_for_peers {
+            self.places_for_peers(spec, observed)?.own
+        } else {
+            self.files.clone()
+        };
+        let key = self.holder.path(&own.key);
+        let start = format!(
+            "{}{}",
+            own.key.file_name().unwrap_or_default().display(),
+            StoreCa::KEPT_MARKER
+        );
+        let names = key
+            .parent()
+            .map(files::list)
+            .transpose()?
+            .unwrap_or_default();
+        for name in names.iter().filter(|name| name.starts_with(&start)) {
+            let kept = parse_key(&KeyFile::read(key.with_file_name(name))?, self.passphrase);
+            if let Some(Ok(authority)) = kept
+                .ok()
+                .map(|kept| CertificateAuthority::from_der(&self.old.der, kept))
+            {
+                return Ok(Some(Arc::new(authority)));
+            }
+        }
+        Ok(None)
     }
 
     pub(super) fn end(&self) -> Step {

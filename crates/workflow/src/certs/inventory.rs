@@ -14,7 +14,7 @@ use etcdha_inventory::certificate_files::{
     kubernetes_dir,
 };
 use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, Role, Scheme};
-use etcdha_pki::{ca_paths, kinds_of};
+use etcdha_pki::{ca_paths, key_beside, kinds_of};
 use etcdha_planner::frontend_files::CONFIG_DIR;
 use etcdha_planner::member_files::{ca_in, pair_in};
 use etcdha_steps::certificate_file::chains;
@@ -69,6 +69,7 @@ impl Candidate {
             shown: node.path(&path).shown(),
             path,
             chains: Vec::new(),
+            key: None,
             damage: None,
             is_for_etcd,
             readers: readers.to_vec(),
@@ -78,6 +79,11 @@ impl Candidate {
             host: node.clone(),
             file,
         }
+    }
+
+    fn with_key(mut self, key: Option<PathBuf>) -> Self {
+        self.file.key = key;
+        self
     }
 
     fn read(mut self) -> Result<Option<Self>, FileError> {
@@ -122,6 +128,8 @@ pub fn read_certificate_files(spec: &Cluster) -> Result<CertificateFiles, FileEr
             None => distinct.push(found),
             Some(Candidate { file: known, .. }) => {
                 known.is_for_etcd &= found.file.is_for_etcd;
+                // A program's flags come later, and know better than the layout.
+                known.key = found.file.key.or(known.key.take());
                 known.readers.extend(found.file.readers);
                 known.servers.extend(found.file.servers);
             }
@@ -165,14 +173,24 @@ fn of_member(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Candidate>, File
             etcd.ca_file
                 .map(|it| Candidate::at(&node, it, true, &[APISERVER])),
         );
-        files.extend(etcd.cert_file.map(|it| Candidate::at(&node, it, true, &[])));
+        files.extend(
+            etcd.cert_file
+                .map(|it| Candidate::at(&node, it, true, &[]).with_key(etcd.key_file)),
+        );
     }
     // Other installers keep etcd's own ca.crt in that directory.
     for (name, readers) in KUBERNETES_FILES
         .into_iter()
         .filter(|(name, _)| apiserver.is_some() || name.starts_with('/'))
     {
-        let mut file = Candidate::at(&node, directory.join(name), false, readers);
+        let path = directory.join(name);
+        let is_separate = path.extension().is_some_and(|extension| extension == "crt");
+        let key = if is_separate {
+            key_beside(&path)
+        } else {
+            path.clone()
+        };
+        let mut file = Candidate::at(&node, path, false, readers).with_key(Some(key));
         let server = apiserver.as_ref().filter(|_| name == "apiserver.crt");
         file.file
             .servers
@@ -200,7 +218,13 @@ fn of_etcd(spec: &Cluster, member: &MemberSpec, node: &Node) -> Result<Vec<Candi
     ] {
         let named = |flag: &str, readers| {
             let path = setup.as_ref()?.file(&format!("{prefix}{flag}"))?;
-            Some(Candidate::at(node, path.to_owned(), true, readers))
+            let key = flag
+                .strip_suffix("cert-file")
+                .and_then(|start| setup.as_ref()?.file(&format!("{prefix}{start}key-file")));
+            Some(
+                Candidate::at(node, path.to_owned(), true, readers)
+                    .with_key(key.map(Path::to_owned)),
+            )
         };
         let EtcdUrl { scheme, host, port } = url;
         let servers =
@@ -241,9 +265,9 @@ fn of_operator(spec: &Cluster) -> Vec<Candidate> {
 fn declared(spec: &Cluster, member: &MemberSpec, node: &Node, directory: &Path) -> Vec<Candidate> {
     let leaves = kinds_of(spec, member)
         .into_iter()
-        .map(|kind| pair_in(directory, spec, member, kind).cert);
+        .map(|kind| pair_in(directory, spec, member, kind))
+        .map(|pair| Candidate::at(node, pair.cert, true, &[]).with_key(Some(pair.key)));
     leaves
-        .chain([ca_in(directory, spec)])
-        .map(|path| Candidate::at(node, path, true, &[]))
+        .chain([Candidate::at(node, ca_in(directory, spec), true, &[])])
         .collect()
 }

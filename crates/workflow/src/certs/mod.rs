@@ -14,6 +14,7 @@ pub mod names_in_use;
 pub mod on_host;
 pub(crate) mod paths;
 pub(crate) mod peer_ca;
+pub(crate) mod retired;
 pub mod revoke;
 pub mod rotation_file;
 pub(crate) mod servers;

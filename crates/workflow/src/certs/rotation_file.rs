@@ -1,9 +1,11 @@
-//! The file that shows that etcd's CA is being rotated.
+//! The files that show that keys are being rotated.
 
 use etcdha_host::files::FileError;
 use etcdha_host::{HostPath, parallel_map, stat};
 use etcdha_inventory::Fact;
+use etcdha_inventory::certificate_files::kubernetes_dir;
 use etcdha_model::CaFiles;
+use etcdha_steps::key_rotation::RotationRecord;
 
 use super::inventory::locate;
 use crate::Cluster;
@@ -42,7 +44,17 @@ fn file_beside(spec: &Cluster, ca: &CaFiles) -> Result<Option<HostPath>, FileErr
     Ok((is_reachable(spec, &ca.key) && stat::exists(&file)?).then_some(file))
 }
 
+/// A rotation of Kubernetes' keys comes first, because it may include etcd's CA. Every master has its
+/// record, so those that are down are passed over.
 pub(crate) fn rotation_fact(spec: &Cluster) -> Fact<String> {
+    let record = kubernetes_dir(spec).join(RotationRecord::FILE_NAME);
+    let records = parallel_map(spec.control_planes(), |master| {
+        let path = spec.node(master).path(&record);
+        matches!(stat::exists(&path), Ok(true)).then(|| path.to_string())
+    });
+    if let Some(record) = records.into_iter().flatten().next() {
+        return Fact::Known(record);
+    }
     Fact::read(rotation_file(spec).map(|file| file.as_ref().map(ToString::to_string)))
 }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use etcdha_host::stat;
 use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles};
+use etcdha_inventory::keys::RetiredCas;
 use etcdha_inventory::{Certificates, Fact, Inventory, Part};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::CertificateFacts;
@@ -16,6 +17,7 @@ use crate::Cluster;
 use crate::certs::check::{CheckError, CheckOptions, CheckReport, check_cluster};
 use crate::certs::check_running;
 use crate::certs::inventory::{node_of, read_certificate_files};
+use crate::certs::retired;
 use crate::certs::rotation_file::rotation_fact;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::files_in_use::with_files_in_use;
@@ -38,6 +40,12 @@ impl Collector<'_> {
             })
         });
         (certificates, read)
+    }
+
+    pub(super) fn retired_cas(&self, files: &CertificateFiles) -> Fact<RetiredCas> {
+        self.when(Part::Certificates, |spec| {
+            self.wait(retired::observe(spec, files, self.sources.timeout))
+        })
     }
 
     pub(super) fn rotation(&self) -> Fact<String> {

@@ -189,12 +189,16 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
         let is_held = inventory.is_held_by_run();
         let health = scope.spawn(move || collector.health(is_held));
         let lint = scope.spawn(move || collector.lint(is_held));
-        let certificates = scope.spawn(|| collector.certificates());
+        let certificates = scope.spawn(|| {
+            let (certificates, files) = collector.certificates();
+            (certificates, collector.retired_cas(&files), files)
+        });
         let host_check = scope.spawn(|| collector.host_check());
         let etcd_error = collector.first_round(&mut inventory);
         collector.crosscheck(&mut inventory);
         collector.second_round(&mut inventory);
-        let (certificates, files) = join(certificates);
+        let (certificates, retired_cas, files) = join(certificates);
+        inventory.retired_cas = retired_cas;
         inventory.certificates = certificates;
         inventory.host_check = join(host_check);
         inventory.lint = join(lint);

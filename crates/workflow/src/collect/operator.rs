@@ -213,6 +213,7 @@ mod tests {
             verified_server: "10.0.0.112".parse().ok(),
         };
         let file = |certificate, servers| CertificateFile {
+            key: None,
             node: "m1".parse().unwrap(),
             path: "/a.crt".into(),
             shown: "/a.crt".into(),

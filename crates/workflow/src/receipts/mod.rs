@@ -3,6 +3,7 @@
 pub mod owner;
 pub mod removals;
 pub mod rollback;
+pub mod rotations;
 pub mod store;
 pub mod undo_checks;
 

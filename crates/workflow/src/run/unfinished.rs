@@ -92,7 +92,11 @@ pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Rece
     let is_for_space = request.command == "member restart" && earlier.has_option("nospace");
     // `apply` can't finish a master whose member somebody has left as a learner.
     let is_for_join = request.command == "member promote" && earlier.command == APPLY;
-    let is_way_out = is_way_out || is_way_back || is_for_space || is_for_join;
+    // `certs rotate` continues what was begun under its former name, and the other way round.
+    let is_rotation = [&request.command, &earlier.command]
+        .iter()
+        .all(|command| command.starts_with("certs rotate"));
+    let is_way_out = is_way_out || is_rotation || is_way_back || is_for_space || is_for_join;
     (is_same_plan || is_way_out || earlier.command == request.command) && is_same_target
 }
 

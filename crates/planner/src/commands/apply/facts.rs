@@ -121,6 +121,7 @@ pub fn unreadable_kubeconfig(node: &NodeName, path: &str, why: &KubeconfigServer
 fn without_component_settings(spec: &ClusterSpec) -> ClusterSpec {
     let mut spec = spec.clone();
     spec.apiserver.set_settings(ComponentSpec::default());
+    spec.apiserver.encrypt_secrets = false;
     spec.controller_manager = ComponentSpec::default();
     spec.scheduler = ComponentSpec::default();
     spec

@@ -34,8 +34,9 @@
 //!     apiservers that lack a member are repointed instead, while the new apiservers serve.
 //! 18. An apiserver that a killed run has left drained is used again.
 //! 19. Each absent node is drained, loses its member, and is reset. Its successors are there by now.
-//! 20. The components of the control plane restart with the settings of the file, and the members'
-//!     certificates get the declared names. By now the masters are those of the file.
+//! 20. The components of the control plane restart with the settings of the file, Secrets are
+//!     encrypted, and the members' certificates get the declared names. By now the masters are
+//!     those of the file.
 //! 21. Members restart for a newer release, and then for other settings. The turns of a member that
 //!     has yet to join can't be predicted. So after a change of members these phases are only
 //!     announced, and `release/ahead.rs` checks the members that stay.
@@ -141,6 +142,11 @@ pub fn of_apply(
     phases.push(Work::Nodes(Stage::RestoreApiservers));
     phases.extend(healthy);
     phases.push(Work::Nodes(Stage::Components));
+    phases.extend(
+        spec.apiserver
+            .encrypt_secrets
+            .then_some(Work::Nodes(Stage::Encryption)),
+    );
     phases.extend(last_phases(request, options, inventory)?);
     Ok(phases)
 }

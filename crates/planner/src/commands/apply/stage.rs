@@ -61,6 +61,8 @@ pub enum Stage {
     Reset(NodeName),
     /// Restarts the components of the control plane with the settings of the file.
     Components,
+    /// Lets the apiservers encrypt Secrets, and writes the existing ones again.
+    Encryption,
     /// Adds the declared names to the certificates of etcd's members.
     MemberCertificates,
     /// Installs, updates or removes the schedule of `backup:`.
@@ -80,7 +82,7 @@ impl Stage {
             Self::Proxy => &[SetupPart::Proxies],
             Self::SpreadDns => &[SetupPart::Dns],
             Self::Reset(_) => &[SetupPart::Leaving],
-            Self::Components => &[SetupPart::Components],
+            Self::Components | Self::Encryption => &[SetupPart::Components],
             Self::MemberCertificates => &[SetupPart::Certificates],
             Self::Schedule => &[SetupPart::BackupJobs],
             Self::Declare
@@ -118,6 +120,7 @@ impl Stage {
             Self::Drain(_) => "drain a node",
             Self::Reset(_) => "reset a node",
             Self::Components => "apply the control plane's settings",
+            Self::Encryption => "encrypt the Secrets",
             Self::MemberCertificates => "add names to etcd's certificates",
             Self::Schedule => "update the backup schedule",
         }
@@ -166,6 +169,7 @@ impl Stage {
                 &[Server::Member, Server::Peer],
             )?),
             Self::Components => super::components::plan(request, inventory)?,
+            Self::Encryption => super::components::encryption::plan(request, inventory)?,
             Self::Schedule => backups::plan(request, setup)?,
         };
         Ok(Plan {

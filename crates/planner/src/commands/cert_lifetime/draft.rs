@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 
-use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles, CertificateUse};
+use etcdha_inventory::certificate_files::{
+    BACKDATE, CertificateFile, CertificateFiles, CertificateUse,
+};
 use etcdha_model::{NodeName, Refusal, RefusalId};
-use etcdha_pki::inspect::CertificateFacts;
-use etcdha_pki::{CertificateAuthority, reissue};
+use etcdha_pki::inspect::{CertificateFacts, signed_by};
+use etcdha_pki::{CertificateAuthority, reissue, reissue_for_key};
 use etcdha_steps::certificate_file::Chain;
 use etcdha_steps::{Action, Plan, ReplaceCertificates, Step, Transient, VerifyServed};
 use jiff::Timestamp;
@@ -93,7 +96,21 @@ impl<'a> Draft<'a> {
         self.due
             .retain(|key| self.observed.programs.contains_key(key));
         for (node, (paths, edits)) in by_node {
+            let keys = paths
+                .iter()
+                .zip(&edits)
+                .filter_map(|(path, [old, new]): (&PathBuf, _)| {
+                    let key = self.observed.new_keys.get(&(node.clone(), path.clone()))?;
+                    let is_its = |chains: &[Chain]| {
+                        let mut all = chains.iter().flatten();
+                        all.any(|held| {
+                            held.public_key.spki_der.as_deref() == Some(key.key.public_key_der())
+                        })
+                    };
+                    (is_its(new) && !is_its(old)).then(|| (path.clone(), key.clone()))
+                });
             let step = ReplaceCertificates {
+                keys: Transient::new(keys.collect()),
                 what: what.to_owned(),
                 paths,
                 edits: Transient::new(edits),
@@ -101,6 +118,55 @@ impl<'a> Draft<'a> {
             self.plan
                 .steps
                 .push(Step::new(&node, Action::ReplaceCertificates(step)));
+        }
+        Ok(())
+    }
+
+    /// Gives each leaf of the CA `old` in the wanted files a new key, and a certificate from `authority`
+    /// that lasts as long and is followed by `cross`.
+    pub(super) fn replace_leaves(
+        &mut self,
+        what: &str,
+        old: &CertificateFacts,
+        authority: &CertificateAuthority,
+        cross: &[CertificateFacts],
+        is_wanted: impl Fn(&CertificateFile) -> bool,
+    ) -> Result<(), Refusal> {
+        let observed = self.observed;
+        let mut keyless = Vec::new();
+        self.edit(what, |file, chain| {
+            let is_old = |leaf: &&CertificateFacts| is_wanted(file) && is_leaf_of(leaf, old);
+            let Some(leaf) = chain.first().filter(is_old) else {
+                return Ok(());
+            };
+            let Some(new) = observed
+                .new_keys
+                .get(&(file.node.clone(), file.path.clone()))
+            else {
+                keyless.push(file.clone());
+                return Ok(());
+            };
+            let validity = same_lifetime(leaf, authority, observed.now);
+            let der = reissue_for_key(&leaf.der, new.key.public_key(), authority, validity)
+                .map_err(|error| cannot_sign(&error))?;
+            let leaf = CertificateFacts::from_der(&der).map_err(|error| cannot_sign(&error))?;
+            *chain = [&[leaf], cross].concat();
+            Ok(())
+        })?;
+        for file in keyless {
+            let path = file.shown.display();
+            if !file.servers.is_empty() || !file.readers.is_empty() {
+                let what =
+                    format!("{path} can't get a new key, because it does not have exactly one");
+                return Err(Refusal::new(
+                    RefusalId::KeyUnusable,
+                    what,
+                    "give it one user with its key, and run this again",
+                ));
+            }
+            self.note(format!(
+                "{path} is not replaced, because it does not have exactly one key."
+            ));
         }
         Ok(())
     }
@@ -174,6 +240,21 @@ impl<'a> Draft<'a> {
             ..self.plan
         }
     }
+}
+
+pub fn is_leaf_of(certificate: &CertificateFacts, ca: &CertificateFacts) -> bool {
+    !certificate.is_ca() && signed_by(certificate, ca).is_ok()
+}
+
+/// Returns a period from now on that is as long as that of `old`, and ends with its CA at the latest.
+pub(super) fn same_lifetime(
+    old: &CertificateFacts,
+    authority: &CertificateAuthority,
+    now: Timestamp,
+) -> RangeInclusive<Timestamp> {
+    let start = now - BACKDATE;
+    let end = start.checked_add(old.not_after.duration_since(old.not_before));
+    start..=end.unwrap_or(old.not_after).min(authority.not_after())
 }
 
 pub(super) fn date(time: Timestamp) -> String {

@@ -1,8 +1,9 @@
-//! Plans `certs renew --all`, `renew-ca` and `rotate-ca`, which change all certificates of a cluster.
+//! Plans `certs renew --all`, `renew-ca` and `rotate`, which change all certificates of a cluster.
 //!
-//! All three sign again what the hosts have, with the same keys, and restart what reads those files
-//! only once. They sign while they plan, so that every copy of a certificate gets the same
-//! successor.
+//! All three sign again what the hosts have, and restart what reads those files only once. A renewal
+//! keeps the keys, and a rotation never does: whoever has the old key of a server would get its new
+//! certificate in the next handshake. They sign while they plan, so that every copy of a renewed
+//! certificate gets the same successor.
 //!
 //! Invariant: after every step, each certificate is accepted wherever its predecessor was.
 //!
@@ -11,11 +12,12 @@
 //! because they serve nobody.
 //!
 //! A CA is identified by its name and key, so copies from before and after a renewal are the same CA.
-//! `rotate-ca` generates its key while it plans, in the memory of the agent whose host will store it,
-//! or of this process for a local CA. Nothing is written before the plan is applied, and these values
+//! A rotation generates its keys while it plans, in the memory of the agents whose hosts will store them,
+//! or of this process for local files. Nothing is written before the plan is applied, and these values
 //! are `Transient`, so no receipt has them.
 
 pub mod draft;
+pub mod keys;
 mod preflight;
 pub mod renew;
 mod restarts;

@@ -90,6 +90,28 @@ impl Draft<'_> {
         Ok(())
     }
 
+    /// Lets each master's controller manager restart right after its apiserver.
+    ///
+    /// A leading controller manager keeps its Lease through a short outage of its apiserver, while its
+    /// watches back off. After a second outage within two minutes, they wait so long that it misses the
+    /// kubelets' heartbeats, and marks all Nodes and their pods as not ready.
+    pub(super) fn renew_controller_managers(&mut self) {
+        for step in std::mem::take(&mut self.plan.steps) {
+            let restarted = match &step.action {
+                Action::WaitApiserver(wait) => Some(wait.target.name.clone()),
+                _ => None,
+            };
+            self.plan.steps.push(step);
+            if let Some(node) = restarted {
+                self.due.insert((node.clone(), CONTROLLER_MANAGER));
+                let restart = self.restart(&node, CONTROLLER_MANAGER, false);
+                self.plan
+                    .steps
+                    .extend(restart.map(|action| Step::new(&node, action)));
+            }
+        }
+    }
+
     /// Refuses an etcd that is not a member. It gets no turn, so it would keep trusting the old CA.
     fn ensure_no_former_member(&self, cluster: &RollingCluster) -> Result<(), Refusal> {
         for (name, _) in self
@@ -188,6 +210,15 @@ impl Draft<'_> {
         masters.min_by_key(|(node, _)| !self.observed.runs(node, APISERVER))
     }
 
+    /// Returns the name of a host's Node, which is in the certificate of its kubelet.
+    pub(super) fn node_name(&self, node: &NodeName) -> Option<String> {
+        let certificates = self.stored.on(node).flat_map(CertificateFile::certificates);
+        let mut parts = certificates.flat_map(|certificate| certificate.subject.text.split(','));
+        parts
+            .find_map(|part| part.trim().strip_prefix("CN=system:node:"))
+            .map(str::to_owned)
+    }
+
     /// The step that sees a program of Kubernetes work, if the node has that program.
     pub(super) fn wait_for(&self, node: &NodeName, name: &'static str) -> Option<Action> {
         let deadline_seconds = self.request.options.wait_seconds;
@@ -198,17 +229,8 @@ impl Draft<'_> {
                 deadline_seconds,
             }));
         }
-        let mut subjects = self
-            .stored
-            .on(node)
-            .flat_map(CertificateFile::certificates)
-            .flat_map(|certificate| certificate.subject.text.split(','));
         let node = match name {
-            KUBELET => Some(
-                subjects
-                    .find_map(|part| part.trim().strip_prefix("CN=system:node:"))?
-                    .to_owned(),
-            ),
+            KUBELET => Some(self.node_name(node)?),
             _ => None,
         };
         Some(Action::WaitLease(WaitLease {

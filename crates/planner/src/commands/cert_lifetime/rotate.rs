@@ -1,21 +1,24 @@
-//! `certs rotate-ca`: a new key for etcd's CA.
+//! `certs rotate etcd-ca`: new keys for etcd's CA and its leaves.
 //!
 //! With the old key, the new CA is cross-signed. Leaves with that certificate behind them are
 //! accepted under either CA, so one round of restarts is enough. Without it, or to give other
 //! clients time, a first round makes everybody trust both.
+//!
+//! The probes, and etcdha's own connections, use certificates from the new CA for the old keys. Those are
+//! never stored.
 
-use etcdha_inventory::certificate_files::{APISERVER, BACKDATE, ETCD, RotationState};
+use etcdha_inventory::certificate_files::{APISERVER, ETCD, RotationState};
 use etcdha_model::{MemberSpec, Refusal, RefusalId, Scheme};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_steps::certificate_file::{Chain, pem};
 use etcdha_steps::{Action, Plan, StorePart, Transient, TrustProbe, VerifyTrust};
 
-use super::draft::{Draft, Successors};
+use super::draft::{Draft, Successors, is_leaf_of, same_lifetime};
 use super::rotated_ca::has_other_ca;
 use super::{Renewal, Stop, ensure_intact};
 use crate::guards::known::require_present;
-use crate::guards::rotation::ensure_no_rotation;
+use crate::guards::rotation::{ensure_no_rotation, ensure_no_rotation_of_kubernetes};
 use crate::member_files::pair_in;
 use crate::request::{CertificateRequest, RotateOptions, SetupRequest};
 
@@ -26,14 +29,23 @@ pub struct Planned {
     pub plan: Plan,
     /// The certificates with which etcdha has to connect during them, if those are new ones.
     pub own_chain: Option<Chain>,
+    /// True if nothing of the rotation has happened before.
+    pub is_beginning: bool,
     /// False if the old CA is still trusted afterwards.
     pub is_last: bool,
     /// True if it replaces a separate CA for peers.
     pub is_for_peers: bool,
 }
 
-struct Planner<'a> {
-    draft: Draft<'a>,
+/// How far the steps that were added to a draft take the rotation.
+pub(super) struct Progress {
+    pub(super) own_chain: Option<Chain>,
+    pub(super) is_last: bool,
+    pub(super) is_for_peers: bool,
+}
+
+struct Planner<'a, 'b> {
+    draft: &'b mut Draft<'a>,
     rotation: &'a RotationState,
     successors: Successors,
     /// The new CA as signed by the old one.
@@ -46,41 +58,82 @@ struct Planner<'a> {
 /// The cluster does not work, has other clients, or its CA is not etcd's alone.
 pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, Stop> {
     ensure_intact(request)?;
-    let observed = request.found;
+    ensure_no_rotation_of_kubernetes(request.inventory)?;
     let rotation = require_present(&request.inventory.rotation_state, "the new CA")?;
+    let mut draft = Draft::new(request);
+    let interrupted = request.options.interrupted.as_ref();
+    let was_last = draft
+        .earlier_steps()
+        .iter()
+        .any(|step| matches!(&step.action, Action::StoreCa(step) if step.part == StorePart::End));
+    if rotation.begin.is_some()
+        && was_last
+        && interrupted
+            .is_some_and(|receipt| receipt.steps.iter().all(|record| record.state.has_begun()))
+    {
+        // It was killed in its last step.
+        let rotated = [&rotation.new, &rotation.old];
+        return Ok(Planned {
+            plan: Plan::default(),
+            own_chain: None,
+            is_beginning: false,
+            is_last: true,
+            is_for_peers: has_other_ca(
+                &request.found.stored,
+                request.spec.etcd.client_port,
+                rotated,
+            ),
+        });
+    }
+    let Progress {
+        own_chain,
+        is_last,
+        is_for_peers,
+    } = add_steps(&mut draft, rotation, options, interrupted.is_some())?;
+    let what = if is_last {
+        "rotate the etcd CA"
+    } else {
+        "add a new CA to the etcd"
+    };
+    Ok(Planned {
+        plan: draft.finish("certs rotate-ca", what),
+        own_chain,
+        is_beginning: rotation.begin.is_some(),
+        is_last,
+        is_for_peers,
+    })
+}
+
+/// Adds the next part of the rotation to a draft. Its round of restarts includes the apiservers that are
+/// due for other reasons. `trusts_receipt` is true if the continued run's receipt shows which restarts
+/// are done.
+pub(super) fn add_steps<'a>(
+    draft: &mut Draft<'a>,
+    rotation: &'a RotationState,
+    options: RotateOptions,
+    trusts_receipt: bool,
+) -> Result<Progress, Stop> {
+    let observed = draft.observed;
+    let is_continued = draft.request.options.interrupted.is_some();
     let mut planner = Planner {
-        draft: Draft::new(request),
+        draft,
         rotation,
         successors: Successors::default(),
         cross: None,
     };
-    let was_last =
-        planner.draft.earlier_steps().iter().any(
-            |step| matches!(&step.action, Action::StoreCa(step) if step.part == StorePart::End),
-        );
-    if rotation.begin.is_some()
-        && was_last
-        && request
-            .options
-            .interrupted
-            .as_ref()
-            .is_some_and(|receipt| receipt.steps.iter().all(|record| record.state.has_begun()))
-    {
-        // It was killed in its last step.
-        return Ok(Planned {
-            plan: Plan::default(),
-            own_chain: None,
-            is_last: true,
-            is_for_peers: planner.has_other_ca(request.spec.etcd.client_port),
-        });
-    }
     let old_key = observed
         .authority(&rotation.old)
         .filter(|authority| authority.path_len() != Some(0));
-    let has_old_leaves = observed
-        .stored
-        .certificates()
-        .any(|certificate| planner.is_old_leaf(certificate));
+    // A leaf without a key is of no use to anybody, and stays.
+    let has_old_leaves = observed.stored.files.iter().any(|file| {
+        let has_key = observed
+            .new_keys
+            .contains_key(&(file.node.clone(), file.path.clone()));
+        (has_key || !file.servers.is_empty())
+            && file
+                .certificates()
+                .any(|certificate| planner.is_old_leaf(certificate))
+    });
     if let Some(old_key) = old_key.filter(|_| has_old_leaves) {
         planner.cross = Some(planner.successors.sign(
             &rotation.new,
@@ -95,7 +148,7 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
     // The key is installed after the restarts. Without a receipt, nothing shows which of them are
     // done.
     let is_installed = observed.authority(&rotation.new).is_some();
-    if request.options.interrupted.is_none() && (is_last || !is_installed) {
+    if !trusts_receipt && (is_last || !is_installed) {
         planner.draft.due.extend(
             observed
                 .programs
@@ -104,24 +157,19 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
                 .cloned(),
         );
     }
-    let what = if is_last {
+    if is_last {
         planner.replace_old()?;
-        "rotate the etcd CA"
-    } else {
-        if has_old_leaves || !is_installed || request.options.interrupted.is_some() {
-            planner.add_new()?;
-        }
-        "add a new CA to the etcd"
-    };
-    Ok(Planned {
+    } else if has_old_leaves || !is_installed || is_continued {
+        planner.add_new()?;
+    }
+    Ok(Progress {
         own_chain: planner.own_chain(is_last)?,
-        plan: planner.draft.finish("certs rotate-ca", what),
         is_last,
         is_for_peers,
     })
 }
 
-impl Planner<'_> {
+impl Planner<'_, '_> {
     fn has_other_ca(&self, port: u16) -> bool {
         let rotated = [&self.rotation.new, &self.rotation.old];
         has_other_ca(&self.draft.observed.stored, port, rotated)
@@ -218,38 +266,50 @@ impl Planner<'_> {
     }
 
     fn is_old_leaf(&self, certificate: &CertificateFacts) -> bool {
-        !certificate.is_ca() && signed_by(certificate, &self.rotation.old).is_ok()
+        is_leaf_of(certificate, &self.rotation.old)
     }
 
-    /// The chain that takes the place of an old leaf's. Others stay.
+    /// Returns a chain from the new CA for the key of an old leaf. Other chains stay.
     fn successor(&mut self, chain: &[CertificateFacts]) -> Result<Chain, Refusal> {
         let Some(old) = chain.first().filter(|first| self.is_old_leaf(first)) else {
             return Ok(chain.to_vec());
         };
-        let start = self.draft.observed.now - BACKDATE;
         let authority = &self.rotation.authority;
-        let end = start
-            .checked_add(old.not_after.duration_since(old.not_before))
-            .unwrap_or(old.not_after);
-        let new = self
-            .successors
-            .sign(old, authority, start..=end.min(authority.not_after()))?;
+        let validity = same_lifetime(old, authority, self.draft.observed.now);
+        let new = self.successors.sign(old, authority, validity)?;
         Ok([new].into_iter().chain(self.cross.clone()).collect())
     }
 
     fn reissue(&mut self) -> Result<(), Refusal> {
-        let old = Vec::from_iter(
-            self.draft
-                .stored
-                .files
-                .iter()
-                .flat_map(|file| file.chains.clone()),
-        );
-        let mut new = Vec::from_iter(old.iter().map(|chain| self.successor(chain))).into_iter();
-        self.draft.edit("sign with the new CA", |_, chain| {
-            new.next()
-                .map_or(Ok(()), |new| new.map(|successor| *chain = successor))
-        })
+        let RotationState { old, authority, .. } = self.rotation;
+        self.draft.replace_leaves(
+            "put in new keys and certificates",
+            old,
+            authority,
+            self.cross.as_slice(),
+            |_| true,
+        )
+    }
+
+    /// Returns a valid certificate from the old CA for the key of this leaf, if there can be one.
+    fn leaf_of_old_ca(&self, leaf: &CertificateFacts) -> Result<Option<CertificateFacts>, Refusal> {
+        let now = self.draft.observed.now;
+        let mut kept = self
+            .rotation
+            .old_leaves
+            .iter()
+            .filter(|old| old.not_after > now);
+        if let Some(old) = kept.find(|old| old.public_key.same_key(&leaf.public_key)) {
+            return Ok(Some(old.clone()));
+        }
+        let authority = self
+            .rotation
+            .old_authority
+            .as_ref()
+            .filter(|old| old.not_after() > now);
+        authority
+            .map(|old| Successors::default().sign(leaf, old, same_lifetime(leaf, old, now)))
+            .transpose()
     }
 
     /// Other CAs in a bundle stay.
@@ -321,23 +381,18 @@ impl Planner<'_> {
             })?;
             let mut chain = self.successor(&chain)?;
             chain.truncate(if is_final { 1 } else { usize::MAX });
-            let old = self.rotation.old_leaves.iter().find(|old| {
-                chain
-                    .iter()
-                    .any(|held| held.public_key.same_key(&old.public_key))
-            });
-            let refused = old.filter(|old| is_final && old.not_after > self.draft.observed.now);
+            let refused = match chain.first().filter(|_| is_final) {
+                Some(leaf) => self.leaf_of_old_ca(leaf)?,
+                None => None,
+            };
             if is_final && refused.is_none() {
-                self.draft.note(format!(
-                    "No valid old leaf of {} is left to prove that it refuses the old CA.",
-                    member.name
-                ));
+                self.draft.note("Without the key of the old CA, no probe can prove that the members refuse it. They restart with only the new CA in their files.");
             }
             probes.push(TrustProbe {
                 url,
                 key,
                 accepted: pem(&chain),
-                refused: refused.map(|old| pem(std::slice::from_ref(old))),
+                refused: refused.map(|old| pem(&[old])),
             });
         }
         Ok(probes)

@@ -1,4 +1,4 @@
-//! Finds the CA that `certs rotate-ca` replaces: the one for everything, or one of two separate ones.
+//! Finds the CA that `certs rotate etcd-ca` replaces: the one for everything, or one of two separate ones.
 
 use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles};
 use etcdha_model::request::CertificateRequest;

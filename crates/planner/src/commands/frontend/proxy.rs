@@ -48,6 +48,16 @@ fn stop(kind: ProxyKind) -> Action {
     })
 }
 
+/// Returns the step that makes a running haproxy read its CA again. `digest` is what its record holds.
+pub(crate) fn reload_haproxy(digest: &str) -> Action {
+    Action::ReloadService(ReloadService {
+        unit: unit_name(ProxyKind::Haproxy),
+        starts: false,
+        record: record_path(ProxyKind::Haproxy),
+        digest: digest.to_owned(),
+    })
+}
+
 pub fn unit_name(kind: ProxyKind) -> String {
     format!("etcdha-{}.service", kind.program().as_str())
 }
@@ -60,7 +70,7 @@ fn config_path(kind: ProxyKind) -> PathBuf {
     Path::new(DIRECTORY).join(kind.file_name())
 }
 
-fn record_path(kind: ProxyKind) -> PathBuf {
+pub fn record_path(kind: ProxyKind) -> PathBuf {
     config_path(kind).with_extension("loaded")
 }
 

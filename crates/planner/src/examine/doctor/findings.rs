@@ -17,9 +17,7 @@ use crate::examine::status::ClusterStatus;
 use crate::examine::{advice, schedules};
 use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::{Finding, FindingId, Fix, v2_keys};
-use crate::request::{
-    CertificateRequest, Query, RemoveRequest, RotateOptions, SnapshotRequest, WorkflowRequest,
-};
+use crate::request::{Query, RemoveRequest, SnapshotRequest, WorkflowRequest};
 
 const QUOTA_WARNING_PERCENT: u64 = 80;
 
@@ -101,9 +99,8 @@ impl Examination {
 
     pub(super) fn add_runs(&mut self, inventory: &Inventory) {
         if let Some(file) = inventory.rotation.known() {
-            let message = format!("etcd's CA is being rotated, as {file} shows");
+            let (message, request) = crate::guards::rotation::unfinished(file);
             let finding = Finding::new(FindingId::RotationUnfinished, message);
-            let request = CertificateRequest::RotateCa(RotateOptions::default());
             self.add(finding.with_request(Request::Certificates(request)));
         }
         let Some(runs) = inventory.runs.known() else {

@@ -17,6 +17,7 @@ mod outage;
 mod programs;
 mod repairs;
 mod requests;
+mod retired_cas;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -93,6 +94,7 @@ impl Examination {
         found.add_schedules(inventory);
         found.add_drills(inventory);
         found.add_certificates(inventory);
+        found.findings.extend(retired_cas::findings(inventory));
         found.add_kubeconfigs(inventory);
         match Overview::of(inventory) {
             Some(overview) => found.add_overview(overview, inventory, spec),

@@ -100,7 +100,9 @@ impl Examination {
             | Request::Replace { .. }
             | Request::Repoint(_)
             | Request::Certificates(
-                CertificateRequest::Issue { .. } | CertificateRequest::RenewAll { .. },
+                CertificateRequest::Issue { .. }
+                | CertificateRequest::RenewAll { .. }
+                | CertificateRequest::RepairRotation,
             ) => true,
             Request::Workflow(request) => match request {
                 WorkflowRequest::RestoreFiles(backup) => backup.is_none() || has_backup,

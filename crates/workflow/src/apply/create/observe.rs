@@ -78,7 +78,8 @@ pub(crate) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     planner::preflight::check_nodes(&facts)?;
     let mut lacking = Vec::new();
     for path in needed_files(&config) {
-        let is_declared = planner::inputs::component_files(spec).any(|file| file.path == path);
+        let is_declared = planner::inputs::component_files(spec).any(|file| file.path == path)
+            || spec.encryption_file().as_ref() == Some(&path);
         if !is_declared && !stat::exists(node.path(&path))? {
             lacking.push(path);
         }

@@ -43,6 +43,7 @@ use super::observe_kubernetes;
 use crate::Cluster;
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{control_plane, find_manifest, find_manifest_in};
+use crate::certs::retired;
 use crate::hosts::encryption::find as find_encryption;
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
@@ -128,7 +129,13 @@ pub async fn observe(
         (&members, &apiservers),
         &running,
     );
+    let rotated_master =
+        retired::rotated_master(&request.spec, apiservers.iter().map(|found| &found.name));
+    let can_ask = rotated_master.is_some() && apiservers.iter().any(|found| found.ready.is_ok());
     Ok(Restoring {
+        rotated_master,
+        has_retired_ca: can_ask
+            && Box::pin(retired::is_published(&request.spec, access.timeout)).await,
         kubeadm_lacks_state: kubeadm_lacks_state(request, &apiservers, access).await,
         undeclared: undeclared?,
         stored_values: snapshot::stored_values(request, &snapshot, &apiservers)?,

@@ -22,6 +22,7 @@ use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
 use etcdha_pki::{RevocationList, key_beside};
 
+use crate::certs::retired;
 use crate::hosts::pod_files::{add_pod, files_below, lacking_files};
 use crate::hosts::{encryption, etcd_service, kubelet};
 
@@ -237,6 +238,9 @@ pub(crate) fn of_master(
     for (_, public, private) in SIGNERS {
         listing.require(&pki.join(public), FilePurpose::Shared)?;
         listing.require(&pki.join(private), FilePurpose::Shared)?;
+    }
+    for path in retired::cross_files(node, &pki)? {
+        listing.add(&path, FilePurpose::Shared)?;
     }
     listing.host.signers = signers_of(node, apiserver)?;
     if let Some(setup) = stacked {

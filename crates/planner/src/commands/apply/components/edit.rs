@@ -9,7 +9,7 @@ use etcdha_inventory::node_setup::{ComponentSettings, ConfiguredComponent};
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_manifest::patch::{Edit, patch};
-use etcdha_model::{ComponentFile, Refusal, RefusalId, without_secret};
+use etcdha_model::{ApiserverSpec, ComponentFile, Refusal, RefusalId, without_secret};
 use etcdha_steps::{ComponentFileCopy, FileExpectation, WriteFile};
 
 use super::Wanted;
@@ -18,7 +18,7 @@ use crate::commands::apply::masters::{pod_of, text_of};
 use crate::member_files::MANIFEST_MODE;
 use crate::request::NodesRequest;
 
-const ENCRYPTION_FLAG: &str = "encryption-provider-config";
+const ENCRYPTION_FLAG: &str = ApiserverSpec::ENCRYPTION_FLAG;
 
 /// The types of a volume whose path the kubelet does not create.
 const EXISTING_TYPES: [&str; 5] = ["Directory", "File", "Socket", "CharDevice", "BlockDevice"];
@@ -186,10 +186,15 @@ fn flag_edits(
         ));
     }
     if values.is_empty() {
-        if name == ENCRYPTION_FLAG && pod.flag(name).is_some() {
-            let what = format!(
-                "--{name} was deleted from {key}.extraArgs, and no encrypted Secret could be read without it"
-            );
+        if let Some(file) = pod.flag(name).filter(|_| name == ENCRYPTION_FLAG) {
+            let change = if Path::new(file).ends_with(ApiserverSpec::ENCRYPTION_FILE) {
+                format!(
+                    "neither {key}.encryptSecrets nor {key}.extraArgs asks for --{name} any more"
+                )
+            } else {
+                format!("--{name} was deleted from {key}.extraArgs")
+            };
+            let what = format!("{change}, and no encrypted Secret could be read without it");
             return Err(unusable(
                 what,
                 "put it back; once all Secrets are decrypted, remove it from each manifest yourself",

@@ -9,6 +9,7 @@
 //! record gains a name before the first turn, and loses one only after all masters have had theirs.
 
 mod edit;
+pub(super) mod encryption;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -107,7 +108,7 @@ pub fn is_restart_due(
     facts: &ClusterNodes,
     settings: &ComponentSettings,
 ) -> Result<bool, Refusal> {
-    let mut is_due = false;
+    let mut is_due = encryption::is_due(&request.spec, settings);
     for component in Component::ALL {
         is_due |= !edit::turns(
             request,
@@ -135,6 +136,7 @@ pub fn announce(request: &Planning<NodesRequest>, inventory: &Inventory) -> Resu
         return Ok(plan);
     };
     let (_, facts) = require_nodes(inventory)?;
+    encryption::provide_key(&request.spec, settings)?;
     for component in Component::ALL {
         let wanted = Wanted::of(&request.spec, settings, component);
         let turns = edit::turns(request, facts, &wanted, settings)?;
@@ -169,6 +171,9 @@ pub(super) fn plan(
     };
     let (_, facts) = require_nodes(inventory)?;
     let mut config = facts.kubeadm.text.clone();
+    let key = encryption::provide_key(&request.spec, settings)?;
+    plan.steps
+        .extend(key.into_iter().filter(|_| !request.no_restart));
     for component in Component::ALL {
         let wanted = Wanted::of(&request.spec, settings, component);
         let turns = edit::turns(request, facts, &wanted, settings)?;
@@ -199,7 +204,12 @@ pub(super) fn plan(
     Ok(plan)
 }
 
-fn describe(plan: &mut Plan, request: &NodesRequest, wanted: &Wanted, turns: &[Turn<'_>]) {
+fn describe(
+    plan: &mut Plan,
+    request: &Planning<NodesRequest>,
+    wanted: &Wanted,
+    turns: &[Turn<'_>],
+) {
     let program = wanted.component.name();
     if turns.is_empty() {
         return;
@@ -214,7 +224,7 @@ fn describe(plan: &mut Plan, request: &NodesRequest, wanted: &Wanted, turns: &[T
     for change in turns.iter().flat_map(|turn| &turn.changes) {
         plan.add_detail(format!("{program}: {change}"));
     }
-    if turns.iter().any(|turn| turn.changes_encryption) {
+    if turns.iter().any(|turn| turn.changes_encryption) && !request.spec.apiserver.encrypt_secrets {
         plan.notes.push("An apiserver can't read a Secret that another has encrypted with a key that it lacks. Add a new key after the present ones, apply that, and only then move it to the first place.".to_owned());
     }
     plan.differences.push(format!(
@@ -237,6 +247,14 @@ fn record(
     (before != after).then(|| Step::new(Target::Cluster, Action::RecordSettings(Box::new(record))))
 }
 
+fn policy(request: &Planning<NodesRequest>) -> Policy {
+    Policy {
+        allow_quorum_risk: request.allows_pause,
+        is_reviewed: request.is_reviewed,
+        ..Policy::default()
+    }
+}
+
 fn take_turns(
     request: &Planning<NodesRequest>,
     inventory: &Inventory,
@@ -245,12 +263,7 @@ fn take_turns(
     let (spec, view) = require_cluster(inventory)?;
     let deadline_seconds = request.wait_seconds.min(START_TIMEOUT);
     let surroundings = Surroundings::of(inventory, deadline_seconds)?;
-    let policy = Policy {
-        allow_quorum_risk: request.allows_pause,
-        is_reviewed: request.is_reviewed,
-        ..Policy::default()
-    };
-    let mut rolling = Rolling::new(Situation::new(spec, view, &surroundings), policy)?;
+    let mut rolling = Rolling::new(Situation::new(spec, view, &surroundings), policy(request))?;
     for turn in turns {
         let ConfiguredComponent {
             facts, processes, ..
@@ -341,7 +354,7 @@ pub(super) fn first_files(
     request: &Planning<NodesRequest>,
     facts: &ClusterNodes,
 ) -> Result<Vec<Step>, Refusal> {
-    let mut steps = Vec::new();
+    let mut steps = Vec::from_iter(encryption::first_key(&request.spec, &facts.source));
     for (key, declared) in request.spec.components() {
         for file in declared.files {
             edit::digest_of(request, key, &file)?;

@@ -308,3 +308,81 @@ fn what_could_not_work_is_refused_by_the_name_of_its_field() {
         assert!(refusal.what.contains(field), "{}", refusal.what);
     }
 }
+
+/// Returns the steps of both phases that `apiserver.encryptSecrets` needs.
+fn encryption_steps(request: &Planning<NodesRequest>, inventory: &Inventory) -> Vec<Step> {
+    let first = plan(request, inventory).unwrap().steps;
+    let second = encryption::plan(request, &predict(inventory.clone(), &first)).unwrap();
+    [first, second.steps].concat()
+}
+
+#[test]
+fn no_apiserver_encrypts_before_all_have_the_key_wherever_a_run_is_killed() {
+    let mut request = request();
+    request.spec.apiserver.encrypt_secrets = true;
+    let first = encryption_steps(&request, &stock());
+    for done in 0..=first.len() {
+        let killed = predict(stock(), &first[..done]);
+        let steps = [&first[..done], &encryption_steps(&request, &killed)].concat();
+        let (mut keys, mut with_flag, mut encrypting) = (0, BTreeMap::new(), BTreeMap::new());
+        for step in &steps {
+            let on = step.on.name();
+            match &step.action {
+                Action::EncryptSecrets(edit) if edit.creates => keys += 1,
+                Action::EncryptSecrets(_) => {
+                    assert_eq!(with_flag.len(), 3, "killed after {done} steps");
+                    encrypting.insert(on, false);
+                }
+                Action::ProveComponent(_) => {
+                    with_flag.insert(on, ());
+                    encrypting
+                        .entry(on)
+                        .and_modify(|is_loaded| *is_loaded = true);
+                }
+                Action::RewriteEncrypted(_) => assert_eq!(
+                    Vec::from_iter(encrypting.values()),
+                    [&true; 3],
+                    "killed after {done} steps"
+                ),
+                _ => {}
+            }
+        }
+        assert_eq!(keys, 1, "killed after {done} steps");
+        assert!(matches!(
+            steps.last().unwrap().action,
+            Action::RewriteEncrypted(_)
+        ));
+        assert_eq!(encryption_steps(&request, &predict(stock(), &steps)), []);
+    }
+}
+
+#[test]
+fn another_encryption_configuration_and_a_lost_key_are_never_replaced() {
+    let own = declaring(
+        Component::Apiserver,
+        flags(&[("encryption-provider-config", "/etc/kubernetes/pki/own.yaml")]),
+    );
+    let mut request = request();
+    request.spec.apiserver.encrypt_secrets = true;
+    let with_own = predict(stock(), &plan(&own, &stock()).unwrap().steps);
+    assert!(
+        plan(&request, &with_own)
+            .unwrap_err()
+            .what
+            .contains("own.yaml")
+    );
+    let mut lost = predict(stock(), &encryption_steps(&request, &stock()));
+    lost.node_setup
+        .components
+        .known_mut()
+        .unwrap()
+        .encryption
+        .masters
+        .clear();
+    assert!(
+        plan(&request, &lost)
+            .unwrap_err()
+            .what
+            .contains("no master has")
+    );
+}

@@ -47,7 +47,8 @@ pub(super) fn check(
     }
     let fix = "put each key back into that configuration on every master, under its old name and \
                after the present ones; for values that are not encrypted, add the provider identity \
-               last. If a key is lost, see docs/reference/restore.md";
+               last. After a rotation, the old keys are beside that file, in NAME.etcdha-before-HASH. If a \
+               key is lost, see docs/reference/restore.md";
     Err(Refusal::new(
         RefusalId::EncryptionKeyMissing,
         problems.join("\n"),

@@ -17,6 +17,7 @@ mod loss;
 mod notes;
 mod plan;
 mod preflight;
+mod retired_cas;
 mod stages;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -29,7 +29,10 @@ use super::preflight::{self, Revisions};
 use super::stages::{
     ensure_backup_path_free, ensure_free_space, ids, restored_members, stages, validated_snapshot,
 };
-use super::{COMMAND, ClusterRestore, access, bootstrap_guard, encryption, kubelets, late_writes};
+use super::{
+    COMMAND, ClusterRestore, access, bootstrap_guard, encryption, kubelets, late_writes,
+    retired_cas,
+};
 use crate::guards::known::require_present;
 use crate::request::{Backup, SnapshotRequest};
 
@@ -93,19 +96,19 @@ pub fn plan(request: &ClusterRestore, inventory: &Inventory) -> Result<PlannedRe
     } else {
         let users = observed.snapshot.users.as_ref();
         access::ensure_snapshot_knows_user(users, observed.user.as_deref())?;
-        let keys = &snapshot.summary.encryption_keys;
+        let (keys, size) = (
+            &snapshot.summary.encryption_keys,
+            snapshot.summary.used_bytes,
+        );
         notes.extend(encryption::check(request, observed, keys)?);
         preflight::ensure_apiservers_can_start(request, inventory)?;
-        notes.extend(preflight::check_quotas(
-            request,
-            observed,
-            snapshot.summary.used_bytes,
-        )?);
+        notes.extend(preflight::check_quotas(request, observed, size)?);
         preflight::ensure_beyond_earlier_restores(observed, revisions)?;
         comparison.ensure_other_state()?;
         preflight::check_running_cluster(request, observed, &ids, revisions, &comparison)?;
         notes.extend(comparison.ensure_own_data()?);
         notes.extend(kubelets::notes(&observed.kubelets));
+        notes.extend(retired_cas::note(observed));
         ensure_free_space(request, observed, snapshot, &stages)?;
         ensure_backup_path_free(observed, &stages, &ids)?;
     }
@@ -276,6 +279,7 @@ impl Builder<'_> {
             }),
         ));
         self.restart_apiservers(&mut steps, true)?;
+        steps.extend(retired_cas::step(self.request, self.observed));
         steps.extend(bootstrap_guard::kubeadm_step(self.request, self.observed));
         steps.extend(kubelets::steps(self.request, &self.observed.kubelets));
         Ok(steps)
@@ -326,6 +330,10 @@ impl Builder<'_> {
         }
         let updates_kubeadm = !restarts.is_empty() || self.observed.kubeadm_lacks_state;
         steps.extend(restarts);
+        steps.extend(
+            retired_cas::step(self.request, self.observed)
+                .filter(|_| updates_kubeadm || self.observed.has_retired_ca),
+        );
         steps.extend(
             bootstrap_guard::kubeadm_step(self.request, self.observed).filter(|_| updates_kubeadm),
         );

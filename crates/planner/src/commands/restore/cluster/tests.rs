@@ -177,6 +177,8 @@ pub(crate) fn observed(request: &ClusterRestore) -> Restoring {
         user: None,
         stray_apiservers: Vec::new(),
         kubeadm_lacks_state: false,
+        rotated_master: None,
+        has_retired_ca: false,
         undeclared: Vec::new(),
     }
 }

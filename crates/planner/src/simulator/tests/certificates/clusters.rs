@@ -13,9 +13,10 @@ use etcdha_pki::{
     CaRequest, CertificateAuthority, CertificateKind, LeafRequest, Name, PrivateKey, Subject,
     issue_ca, issue_leaf,
 };
-use etcdha_steps::{Action, Starter, Step, StoreCa, StorePart, Transient};
+use etcdha_steps::{Action, NewKey, Starter, Step, StoreCa, StorePart, Transient};
 use jiff::{SignedDuration, Timestamp};
 
+use crate::commands::cert_lifetime::draft::is_leaf_of;
 use crate::commands::cert_lifetime::rotated_ca;
 use crate::member_files::{etcd_manifest, pair_in};
 
@@ -28,7 +29,7 @@ pub(crate) struct Pki {
     pub(crate) leaf_days: i64,
 }
 
-type Ca = (Arc<CertificateAuthority>, CertificateFacts);
+pub(crate) type Ca = (Arc<CertificateAuthority>, CertificateFacts);
 
 const AGE: i64 = 400;
 
@@ -92,6 +93,7 @@ impl Pki {
             shown: format!("{}:{}", member.name, path.display()).into(),
             path,
             chains: vec![vec![certificate]],
+            key: None,
             damage: None,
             is_for_etcd: true,
             readers: Vec::new(),
@@ -157,6 +159,21 @@ impl Pki {
     }
 }
 
+/// Adds a new key for each leaf of the CA `old`.
+pub(crate) fn add_new_keys(found: &mut CertificateUse, old: &CertificateFacts) {
+    for file in &found.stored.files {
+        if file.certificates().any(|leaf| is_leaf_of(leaf, old)) {
+            let new = NewKey {
+                path: file.path.with_extension("key"),
+                key: Arc::new(key()),
+            };
+            found
+                .new_keys
+                .insert((file.node.clone(), file.path.clone()), new);
+        }
+    }
+}
+
 /// Adds what the collector prepares for a new rotation.
 pub(crate) fn prepare_rotation(inventory: &mut Inventory, for_peers: bool) {
     let spec = inventory.declared.as_ref().unwrap();
@@ -178,7 +195,14 @@ pub(crate) fn prepare_rotation(inventory: &mut Inventory, for_peers: bool) {
         copies: Vec::new(),
         protected: Vec::new(),
     };
+    let found = inventory.certificate_use.known_mut().unwrap();
+    add_new_keys(found, &old_leaves[0]);
+    let mut authorities = found.authorities.iter();
+    let old_authority = authorities
+        .find(|known| known.is_subject_of(&old_leaves[0]))
+        .cloned();
     inventory.rotation_state = Fact::Known(RotationState {
+        old_authority,
         authority,
         new,
         old: old_leaves.remove(0),

@@ -4,6 +4,8 @@
 //! it started. After every step, each member has to accept the certificates of all others.
 
 pub(crate) mod clusters;
+mod keys;
+pub(crate) mod masters;
 
 use std::collections::BTreeMap;
 
@@ -234,7 +236,15 @@ fn a_rotation_can_be_killed_after_every_step_and_replaces_only_its_own_ca() {
             for_peers,
             ..RotateOptions::default()
         };
+        let old_leaves = start.rotation_state.known().unwrap().old_leaves.clone();
         interrupt_everywhere(CertificateRequest::RotateCa(options), start, |end| {
+            for held in end.stored().certificates() {
+                assert!(
+                    old_leaves
+                        .iter()
+                        .all(|old| !old.public_key.same_key(&held.public_key))
+                );
+            }
             for ((_, port), trusted) in &end.loaded {
                 let names: Vec<_> = trusted.iter().map(|ca| ca.subject.text.as_str()).collect();
                 assert_eq!(names, [expected[usize::from(*port == PORTS[1])]]);

@@ -1,0 +1,117 @@
+//! Finds the workloads that notice a rotation of keys.
+
+use etcdha_model::kubernetes::config_map_path;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::access::ApiAccess;
+use super::error::ApiError;
+use super::nodes::items;
+use super::pages::Pages;
+
+const RUNNING_PODS: &str = "/api/v1/pods?fieldSelector=status.phase%3DRunning";
+
+/// A token that a kubelet keeps fresh for a pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MountedToken {
+    /// The pod, as `NAMESPACE/NAME`.
+    pub pod: String,
+    /// The token's file, below the kubelet's directory.
+    pub path: String,
+}
+
+pub(super) fn full_name(object: &Value) -> String {
+    let [namespace, name] = ["namespace", "name"].map(|field| text(&object["metadata"][field]));
+    format!("{namespace}/{name}")
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Lists the tokens of the pods that run on a Node. A kubelet refreshes none for a pod that is ending.
+pub async fn mounted_tokens(access: &ApiAccess, node: &str) -> Result<Vec<MountedToken>, ApiError> {
+    let path = format!("{RUNNING_PODS},spec.nodeName%3D{node}");
+    Ok(Pages::new(access, &path).collect(tokens_of).await?.concat())
+}
+
+fn tokens_of(pod: &Value) -> Vec<MountedToken> {
+    let mut tokens = Vec::new();
+    if !pod["metadata"]["deletionTimestamp"].is_null() {
+        return tokens;
+    }
+    let uid = text(&pod["metadata"]["uid"]);
+    for volume in items(&pod["spec"]["volumes"]) {
+        let sources = items(&volume["projected"]["sources"]);
+        for file in sources.filter_map(|source| source["serviceAccountToken"]["path"].as_str()) {
+            let volume = text(&volume["name"]);
+            tokens.push(MountedToken {
+                pod: full_name(pod),
+                path: format!("pods/{uid}/volumes/kubernetes.io~projected/{volume}/{file}"),
+            });
+        }
+    }
+    tokens
+}
+
+/// Lists the DaemonSets as `NAMESPACE/NAME`, each with the images of its containers.
+pub async fn daemon_set_images(access: &ApiAccess) -> Result<Vec<(String, Vec<String>)>, ApiError> {
+    let describe = |set: &Value| {
+        let pod = &set["spec"]["template"]["spec"];
+        let containers = items(&pod["containers"]).chain(items(&pod["initContainers"]));
+        let images = containers.map(|container| text(&container["image"]).to_owned());
+        (full_name(set), images.collect())
+    };
+    Pages::new(access, "/apis/apps/v1/daemonsets")
+        .collect(describe)
+        .await
+}
+
+/// Lists the pods with a token that have run since before pods were given their present CA. Most
+/// clients read the CA only when they start.
+pub async fn pods_older_than_root_ca(access: &ApiAccess) -> Result<Vec<String>, ApiError> {
+    let published = access
+        .object(&config_map_path("kube-system", "kube-root-ca.crt"))
+        .await?
+        .unwrap_or_default();
+    let changes = items(&published["metadata"]["managedFields"]);
+    let changed = changes
+        .filter_map(|change| time(&change["time"]))
+        .max()
+        .unwrap_or(Timestamp::MAX);
+    let older = |pod: &Value| {
+        let containers = items(&pod["status"]["containerStatuses"]);
+        let mut starts =
+            containers.filter_map(|status| time(&status["state"]["running"]["startedAt"]));
+        (starts.any(|start| start <= changed) && !tokens_of(pod).is_empty()).then(|| full_name(pod))
+    };
+    let pods = Pages::new(access, RUNNING_PODS).collect(older).await?;
+    Ok(pods.into_iter().flatten().collect())
+}
+
+fn time(value: &Value) -> Option<Timestamp> {
+    value.as_str()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_projected_tokens_of_pods_that_stay_are_listed() {
+        let sources = json!([{"configMap": {}}, {"serviceAccountToken": {"path": "token"}}]);
+        let mut pod = json!({
+            "metadata": {"namespace": "a", "name": "b", "uid": "7"},
+            "spec": {"volumes": [{"name": "c", "emptyDir": {}}, {"name": "api", "projected": {"sources": sources}}]},
+        });
+        let expected = MountedToken {
+            pod: "a/b".to_owned(),
+            path: "pods/7/volumes/kubernetes.io~projected/api/token".to_owned(),
+        };
+        assert_eq!(tokens_of(&pod), [expected]);
+        pod["metadata"]["deletionTimestamp"] = json!("2027-01-01T00:00:00Z");
+        assert_eq!(tokens_of(&pod), []);
+    }
+}

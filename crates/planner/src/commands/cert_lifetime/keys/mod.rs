@@ -1,0 +1,174 @@
+//! `certs rotate`: new keys for Kubernetes, while its pods keep running.
+//!
+//! All named keys pass through three stages together, so that they share the restarts:
+//!
+//! | Stage | A CA | The service account key | The encryption key |
+//! |---|---|---|---|
+//! | Accept | Leaves get new keys, with a cross certificate | Both verify | Both decrypt |
+//! | Use | Clients restart | The new one signs, and kubelets fetch new tokens | The new one encrypts, and objects are rewritten |
+//! | Retire | Its files are replaced | Only the new one verifies | Only the new one is left |
+//!
+//! A stage is one phase of the run, with at most one round of restarts of the apiservers. etcd's CA is
+//! replaced in one of those rounds. The last round also ends the watches that were opened with old
+//! credentials, which an apiserver never checks again.
+//!
+//! The cross certificate is the new CA as signed by the old one. It lets clients that have only the old CA
+//! accept the new leaves, and gives the old CA's leaves nothing. So `ca.crt` never holds two CAs, which
+//! would stop the controller manager.
+//!
+//! Invariant: a stage is recorded on the masters only when all of it is done, and can be repeated whole.
+//! So no plan has to guess which process has read which file.
+
+mod notes;
+pub mod preflight;
+pub mod repair;
+mod stages;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::keys::{KeyFacts, KeyRotation};
+use etcdha_model::Refusal;
+use etcdha_steps::certificate_file::Chain;
+use etcdha_steps::key_rotation::RotationStage;
+use etcdha_steps::{Action, Plan, RecordPart};
+
+pub use notes::{Copies, result};
+
+use super::Renewal;
+use crate::Options;
+use crate::guards::known::{not_collected, require_present};
+use crate::request::{Key, RotateOptions};
+use crate::simulator::predict;
+
+const COMMAND: &str = "certs rotate";
+
+/// What one run is going to do.
+#[derive(Clone, Debug)]
+pub struct Course {
+    pub keys: BTreeSet<Key>,
+    /// The stages that it carries out.
+    pub stages: Vec<RotationStage>,
+    pub options: RotateOptions,
+    /// What holds copies of old tokens.
+    pub copies: Copies,
+    /// True if the old keys are still accepted afterwards.
+    pub keeps_old: bool,
+    /// True if it retires the keys of Kubernetes, and etcd's CA needs one more round of restarts.
+    pub leaves_etcd_ca: bool,
+}
+
+#[derive(Debug)]
+pub struct PlannedStage {
+    pub plan: Plan,
+    /// The certificates with which etcdha has to connect to etcd from this stage on, if those are new ones.
+    pub own_chain: Option<Chain>,
+}
+
+fn facts_of(inventory: &Inventory) -> Result<(&KeyFacts, &KeyRotation), Refusal> {
+    let facts = require_present(&inventory.keys, "the keys of Kubernetes")?;
+    let rotation = facts
+        .rotation
+        .as_ref()
+        .ok_or_else(|| not_collected("the new keys"))?;
+    Ok((facts, rotation))
+}
+
+impl Course {
+    /// Decides how far the run goes. If copies of tokens are in use, it stops once by itself before the old
+    /// keys are retired.
+    ///
+    /// # Errors
+    /// A fact is missing.
+    pub fn of(
+        inventory: &Inventory,
+        options: &Options,
+        rotate: RotateOptions,
+    ) -> Result<Self, Refusal> {
+        let (facts, rotation) = facts_of(inventory)?;
+        let done = rotation.record.done;
+        let copies = Copies::of(facts, rotation);
+        let was_to_stop = options.interrupted.is_some() && ends_of(options).is_empty();
+        let has_not_stopped = done < Some(RotationStage::Use) || was_to_stop;
+        let keeps_old = done != Some(RotationStage::Retire)
+            && (rotate.keep_old || (!copies.is_empty() && has_not_stopped));
+        let mut stages = RotationStage::ALL.to_vec();
+        // The last stage also removes the record, so it is never over while that exists.
+        stages.retain(|stage| match stage {
+            RotationStage::Retire => !keeps_old,
+            earlier => Some(*earlier) > done,
+        });
+        Ok(Self {
+            keys: rotation.record.keys.clone(),
+            stages,
+            options: rotate,
+            copies,
+            keeps_old,
+            leaves_etcd_ca: false,
+        })
+    }
+
+    /// Plans every stage on the inventory that the earlier ones are predicted to leave, and joins them.
+    ///
+    /// # Errors
+    /// One of the stages is refused.
+    pub fn plan(
+        &mut self,
+        inventory: &Inventory,
+        options: &Options,
+    ) -> Result<(Plan, Vec<PlannedStage>), Refusal> {
+        let request = Renewal::of(inventory, options)?;
+        let names = Vec::from_iter(self.keys.iter().map(|key| key.as_str())).join(", ");
+        let mut joined = Plan {
+            command: COMMAND.to_owned(),
+            headline: format!("rotate the keys of cluster {}: {names}", request.spec.name),
+            ..Plan::default()
+        };
+        let (mut predicted, mut options, mut stages) =
+            (inventory.clone(), options.clone(), Vec::new());
+        for stage in &self.stages {
+            let planned = self.plan_stage(*stage, &predicted, &options)?;
+            predicted = predict(predicted, &planned.plan.steps);
+            options.interrupted = None;
+            joined.append_phase(planned.plan.clone());
+            stages.push(planned);
+        }
+        self.leaves_etcd_ca = !self.keeps_old && predicted.rotation_state.known().is_some();
+        if !joined.is_empty() {
+            notes::describe(&mut joined, self);
+        }
+        Ok((joined, stages))
+    }
+
+    /// Plans one stage from the hosts as they are.
+    ///
+    /// # Errors
+    /// A node can't be reached, or a restart is refused.
+    pub fn plan_stage(
+        &self,
+        stage: RotationStage,
+        inventory: &Inventory,
+        options: &Options,
+    ) -> Result<PlannedStage, Refusal> {
+        let request = Renewal::of(inventory, options)?;
+        let (facts, rotation) = facts_of(inventory)?;
+        preflight::check(&request, &self.keys)?;
+        Ok(stages::plan(&request, self, facts, rotation, stage)?)
+    }
+}
+
+/// Returns for each step of the continued run that removes a record whether it has begun.
+fn ends_of(options: &Options) -> Vec<bool> {
+    let receipts = options.interrupted.iter();
+    let steps = receipts.flat_map(|receipt| receipt.plan.steps.iter().zip(&receipt.steps));
+    let ends = steps.filter(|(step, _)| matches!(&step.action, Action::RecordRotation(step) if step.part == RecordPart::End));
+    ends.map(|(_, record)| record.state.has_begun()).collect()
+}
+
+/// Returns true if the continued run was killed in its last step, so that there is nothing left to do if no
+/// master has a record.
+pub fn was_killed_at_its_end(options: &Options) -> bool {
+    ends_of(options).last() == Some(&true)
+}

@@ -1,0 +1,151 @@
+//! Says whom a rotation locks out, and what it can't undo.
+
+use etcdha_inventory::keys::{KeyFacts, KeyRotation};
+use etcdha_model::some_of;
+use etcdha_steps::Plan;
+
+use super::Course;
+use crate::request::{CertificateRequest, Key, SetupRequest};
+
+/// Parts of the names of images whose pods write their token into a file on the node, for a network plugin.
+const TOKEN_COPYING_IMAGES: [&str; 4] =
+    ["calico/node", "calico/cni", "multus", "istio/install-cni"];
+
+/// What holds tokens of the old service account key that no kubelet replaces.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Copies {
+    /// The token Secrets, as `NAMESPACE/NAME`.
+    pub secrets: Vec<String>,
+    /// The DaemonSets of network plugins that copy their token.
+    pub plugins: Vec<String>,
+}
+
+impl Copies {
+    pub(super) fn of(facts: &KeyFacts, rotation: &KeyRotation) -> Self {
+        let Some(key) = &rotation.record.service_accounts else {
+            return Self::default();
+        };
+        let secrets = facts
+            .token_secrets
+            .iter()
+            .filter(|(_, id)| id.as_ref() != Some(&key.id));
+        let is_copying =
+            |image: &String| TOKEN_COPYING_IMAGES.iter().any(|part| image.contains(part));
+        let plugins = facts
+            .daemon_sets
+            .iter()
+            .filter(|(_, images)| images.iter().any(is_copying));
+        Self {
+            secrets: secrets.map(|(name, _)| name.clone()).collect(),
+            plugins: plugins.map(|(name, _)| name.clone()).collect(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.secrets.is_empty() && self.plugins.is_empty()
+    }
+}
+
+fn names(names: &[String]) -> String {
+    some_of(names.iter().map(String::as_str))
+}
+
+pub(super) fn describe(plan: &mut Plan, course: &Course) {
+    let nouns = Vec::from_iter(course.keys.iter().map(|key| key.noun())).join(", ");
+    plan.differences.push(format!("New keys: {nouns}."));
+    let when = if course.keeps_old {
+        plan.differences
+            .push("The old keys are still accepted, until a later run.".to_owned());
+        "The later run"
+    } else {
+        "This"
+    };
+    if course.keys.contains(&Key::Ca) {
+        plan.notes.push(format!(
+            "{when} locks out every kubeconfig and client certificate that is not kubeadm's own file on a node, such as \
+             ~/.kube/config. It also deletes all bootstrap tokens."
+        ));
+    }
+    if course.keys.contains(&Key::ServiceAccounts) {
+        plan.notes.push(format!("{when} locks out every copy of a service account's token, such as one in a CI system. Pods get new tokens."));
+    }
+    let Copies { secrets, plugins } = &course.copies;
+    if !secrets.is_empty() {
+        plan.notes.push(format!(
+            "{when} replaces the tokens in these Secrets, and locks out their copies: {}.",
+            names(secrets)
+        ));
+    }
+    if !plugins.is_empty() {
+        plan.notes.push(format!(
+            "These network plugins keep a copy of their token on each node: {}. Unless they restart after the new key is in use, no new pod starts.",
+            names(plugins)
+        ));
+    }
+    plan.notes
+        .push("Run no kubeadm join, upgrade or certs renew meanwhile.".to_owned());
+}
+
+/// Returns the sentences with which a run ends. The first one is its result.
+pub fn result(course: &Course) -> Vec<String> {
+    if course.keeps_old {
+        next_steps(course)
+    } else {
+        aftermath(course)
+    }
+}
+
+fn next_steps(course: &Course) -> Vec<String> {
+    let mut lines =
+        vec!["The new keys are in use, and the old ones are still accepted.".to_owned()];
+    if course.keys.contains(&Key::Ca) {
+        lines.push(format!(
+            "Give people and programs new kubeconfigs: {}",
+            SetupRequest::WriteKubeconfig
+        ));
+    }
+    let Copies { secrets, plugins } = &course.copies;
+    if !secrets.is_empty() {
+        lines.push(format!(
+            "For each of {}, get a new token and hand it to its users: kubectl -n NAMESPACE patch secret NAME -p '{{\"data\":{{\"token\":null}}}}'",
+            names(secrets)
+        ));
+    }
+    if !plugins.is_empty() {
+        lines.push(format!(
+            "Restart each of {}: kubectl -n NAMESPACE rollout restart daemonset NAME",
+            names(plugins)
+        ));
+    }
+    lines.push(format!(
+        "Then lock the old keys out: {}",
+        CertificateRequest::FINISH_ROTATION
+    ));
+    lines
+}
+
+fn aftermath(course: &Course) -> Vec<String> {
+    let mut lines = vec!["The keys are replaced. Every apiserver has restarted since, which has ended all open watches.".to_owned()];
+    for key in &course.keys {
+        lines.extend(match key {
+            Key::Ca => Some("Every apiserver, controller manager, scheduler and kubelet has refused the old administrator.".to_owned()),
+            Key::FrontProxyCa => Some("Every apiserver has refused the old certificate of the front proxy.".to_owned()),
+            Key::ServiceAccounts => Some("Every apiserver has refused a token of the old key.".to_owned()),
+            Key::Encryption => Some("No current value in etcd has an old encryption key. Earlier backups need those keys, which each master keeps beside its configuration.".to_owned()),
+            Key::EtcdCa => None,
+        });
+    }
+    if course.keys.contains(&Key::Ca) {
+        lines.push(format!(
+            "Get a new kubeconfig: {}",
+            SetupRequest::WriteKubeconfig
+        ));
+        lines.push(format!(
+            "Until they restart, running pods trust the old CA, so whoever has its key can pose as the apiserver to them. \
+             They also need a cross certificate that kubeadm upgrade and kubeadm certs renew drop. After either, run: {}",
+            CertificateRequest::RepairRotation
+        ));
+    }
+    lines.push("A rotation can't undo what was done with the old keys: change the Secrets that may have leaked, and check the role bindings.".to_owned());
+    lines
+}

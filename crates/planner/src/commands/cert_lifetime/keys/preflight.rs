@@ -1,0 +1,464 @@
+//! Chooses the keys of a rotation, and refuses a cluster in which one of them can't be replaced.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::certificate_files::{
+    APISERVER, CertificateFile, CertificateUse, KUBELET, kubernetes_dir,
+};
+use etcdha_inventory::keys::{KeyFacts, MasterKeys};
+use etcdha_inventory::matching::is_node_of;
+use etcdha_inventory::restoring::FoundEncryption;
+use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::{ClusterSpec, Fix, Refusal, RefusalId, advice, some_of};
+use etcdha_pki::inspect::CertificateFacts;
+use etcdha_steps::key_rotation::AUTHORITIES;
+
+use crate::commands::cert_lifetime::draft::is_leaf_of;
+use crate::commands::cert_lifetime::{Renewal, ensure_intact};
+use crate::credentials::ADMIN_CONF;
+use crate::guards::health::ensure_no_alarm;
+use crate::guards::known::{require_cluster, require_present};
+use crate::guards::rotation::ensure_no_rotation;
+use crate::request::{CertificateRequest, Key, KeyChoice, Query, WorkflowRequest};
+use crate::rolling::member_unhealthy;
+
+/// The flags that must name kubeadm's files, because those are the ones that are replaced.
+const FLAGS: [(Key, Component, &str, &str); 11] = [
+    (Key::Ca, Component::Apiserver, "client-ca-file", "ca.crt"),
+    (
+        Key::Ca,
+        Component::Apiserver,
+        "tls-cert-file",
+        "apiserver.crt",
+    ),
+    (
+        Key::Ca,
+        Component::Apiserver,
+        "kubelet-client-certificate",
+        "apiserver-kubelet-client.crt",
+    ),
+    (
+        Key::Ca,
+        Component::ControllerManager,
+        "root-ca-file",
+        "ca.crt",
+    ),
+    (
+        Key::Ca,
+        Component::ControllerManager,
+        "cluster-signing-key-file",
+        "ca.key",
+    ),
+    (
+        Key::Ca,
+        Component::ControllerManager,
+        "client-ca-file",
+        "ca.crt",
+    ),
+    (
+        Key::FrontProxyCa,
+        Component::Apiserver,
+        "requestheader-client-ca-file",
+        "front-proxy-ca.crt",
+    ),
+    (
+        Key::FrontProxyCa,
+        Component::Apiserver,
+        "proxy-client-cert-file",
+        "front-proxy-client.crt",
+    ),
+    (
+        Key::ServiceAccounts,
+        Component::Apiserver,
+        "service-account-key-file",
+        "sa.pub",
+    ),
+    (
+        Key::ServiceAccounts,
+        Component::Apiserver,
+        "service-account-signing-key-file",
+        "sa.key",
+    ),
+    (
+        Key::ServiceAccounts,
+        Component::ControllerManager,
+        "service-account-private-key-file",
+        "sa.key",
+    ),
+];
+
+/// Returns the keys that a request is about.
+///
+/// # Errors
+/// Another rotation is under way.
+pub fn choose_keys(
+    choice: &KeyChoice,
+    inventory: &Inventory,
+    spec: &ClusterSpec,
+) -> Result<BTreeSet<Key>, Refusal> {
+    let facts = require_present(&inventory.keys, "the keys of Kubernetes")?;
+    let under_way = facts
+        .rotation
+        .as_ref()
+        .map(|rotation| &rotation.record.keys);
+    let keys = match choice {
+        KeyChoice::Named(keys) => keys.clone(),
+        KeyChoice::UnderWay => under_way.cloned().unwrap_or_default(),
+        KeyChoice::All => {
+            let is_encrypted = facts
+                .masters
+                .iter()
+                .any(|master| !matches!(master.encryption, FoundEncryption::None));
+            let has_tls = spec.etcd.client_tls || spec.etcd.peer_tls;
+            let exists = |key: &Key| {
+                (*key != Key::Encryption || is_encrypted) && (*key != Key::EtcdCa || has_tls)
+            };
+            Key::ALL.into_iter().filter(exists).collect()
+        }
+    };
+    if under_way.map_or(!keys.contains(&Key::EtcdCa), |recorded| *recorded != keys) {
+        ensure_no_rotation(inventory)?;
+    }
+    Ok(keys)
+}
+
+/// Applies the guards for these keys. The health of the cluster only counts before the first step, because
+/// later the way out is to finish.
+///
+/// # Errors
+/// One of the keys can't be replaced, or not now.
+pub fn check(request: &Renewal<'_>, keys: &BTreeSet<Key>) -> Result<(), Refusal> {
+    ensure_intact(request)?;
+    let facts = require_present(&request.inventory.keys, "the keys of Kubernetes")?;
+    let has_begun = facts
+        .rotation
+        .as_ref()
+        .is_some_and(|rotation| !rotation.holders.is_empty());
+    ensure_masters(request, facts, keys)?;
+    if let Some(key) = [Key::Ca, Key::ServiceAccounts]
+        .into_iter()
+        .find(|key| keys.contains(key))
+    {
+        ensure_all_nodes_follow(request, facts, key, has_begun)?;
+    }
+    if keys.contains(&Key::Encryption) {
+        for master in &facts.masters {
+            ensure_encryption(
+                request.spec,
+                master,
+                facts.masters.first().filter(|_| !has_begun),
+            )?;
+        }
+    }
+    if !has_begun {
+        ensure_healthy(request.inventory)?;
+        for (key, _) in AUTHORITIES
+            .into_iter()
+            .filter(|(key, _)| keys.contains(key))
+        {
+            old_ca(request.spec, request.found, key)?;
+        }
+    }
+    Ok(())
+}
+
+fn not_rotatable(key: Key, why: impl std::fmt::Display, fix: impl Into<Fix>) -> Refusal {
+    Refusal::new(
+        RefusalId::KeyNotRotatable,
+        format!("{} can't be rotated: {why}", key.noun()),
+        fix.into(),
+    )
+}
+
+const OTHER_KEYS: &str = "name only the other keys";
+
+fn ensure_healthy(inventory: &Inventory) -> Result<(), Refusal> {
+    let (_, view) = require_cluster(inventory)?;
+    ensure_no_alarm(view)?;
+    if let Some(member) = view.members.iter().find(|member| !member.is_healthy()) {
+        return Err(member_unhealthy(&member.info.display_name(), member, false));
+    }
+    for row in require_present(&inventory.apiservers, "the state of the apiservers")? {
+        if let Err(why) = &row.ready {
+            let what = format!("the apiserver of {} is not ready: {why}", row.node);
+            let fix = advice!("repair it first: {} looks for the cause", Query::Doctor);
+            return Err(Refusal::new(RefusalId::KeyNotRotatable, what, fix));
+        }
+    }
+    Ok(())
+}
+
+fn ensure_masters(
+    request: &Renewal<'_>,
+    facts: &KeyFacts,
+    keys: &BTreeSet<Key>,
+) -> Result<(), Refusal> {
+    let directory = kubernetes_dir(request.spec);
+    for master in &facts.masters {
+        let name = &master.name;
+        let has_admin = request
+            .found
+            .stored
+            .on(name)
+            .any(|file| file.path == Path::new(ADMIN_CONF));
+        if !has_admin
+            || !request
+                .found
+                .programs
+                .contains_key(&(name.clone(), APISERVER))
+        {
+            let what = format!(
+                "{name} is a master in the cluster file, but lacks an apiserver or {ADMIN_CONF}"
+            );
+            let fix = advice!("repair it first: {} looks for the cause", Query::Doctor);
+            return Err(Refusal::new(RefusalId::KeyNotRotatable, what, fix));
+        }
+        for (key, component, flag, file) in FLAGS.into_iter().filter(|(key, ..)| keys.contains(key))
+        {
+            let expected = directory.join(file);
+            let pod = master.pods.iter().find(|pod| pod.component() == component);
+            let values = pod.and_then(|pod| pod.flags().get(flag));
+            if values.is_none_or(|values| values.iter().any(|value| Path::new(value) != expected)) {
+                let why = format!(
+                    "--{flag} of {} on {name} does not name {} alone",
+                    component.name(),
+                    expected.display()
+                );
+                return Err(not_rotatable(key, why, OTHER_KEYS));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Every kubelet needs a new certificate, and has to restart to give its pods new tokens.
+fn ensure_all_nodes_follow(
+    request: &Renewal<'_>,
+    facts: &KeyFacts,
+    key: Key,
+    has_begun: bool,
+) -> Result<(), Refusal> {
+    let found = request.found;
+    let refuse = |why: String, fix: Fix| {
+        Err(not_rotatable(
+            key,
+            format!("{why}, and would be locked out"),
+            fix,
+        ))
+    };
+    if !found.stored.unreachable.is_empty() {
+        let names = some_of(
+            found
+                .stored
+                .unreachable
+                .iter()
+                .map(etcdha_model::NodeName::as_str),
+        );
+        let fix = advice!(
+            "{} says why; if such a node is lost, take it out of the cluster file, and delete its Node",
+            Query::CheckNodes
+        );
+        return refuse(format!("{names} can't be reached"), fix);
+    }
+    for node in &facts.nodes {
+        let name = &node.name;
+        let Some(member) = request
+            .spec
+            .members
+            .iter()
+            .find(|member| is_node_of(member, node))
+        else {
+            let fix = "add it to the cluster file, with ssh: and its role, or delete the Node";
+            return refuse(
+                format!("the Node {name} is not in the cluster file"),
+                fix.into(),
+            );
+        };
+        if !found.runs(&member.name, KUBELET) && !has_begun {
+            return refuse(
+                format!("systemd runs no kubelet on {}", member.name),
+                advice!("{} looks for the cause", Query::Doctor),
+            );
+        }
+        if let Some(file) = found.expired(&member.name).next() {
+            let what = format!("{} has expired", file.shown.display());
+            return Err(Refusal::new(
+                RefusalId::CertificatesExpired,
+                what,
+                advice!("first: {}", CertificateRequest::RENEW_ALL),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// `first` is the master with which the others must agree, as long as no stage has edited some of them.
+fn ensure_encryption(
+    spec: &ClusterSpec,
+    master: &MasterKeys,
+    first: Option<&MasterKeys>,
+) -> Result<(), Refusal> {
+    let name = &master.name;
+    let refuse = |why: String, fix: &str| Err(not_rotatable(Key::Encryption, why, fix.to_owned()));
+    let (path, config) = match &master.encryption {
+        FoundEncryption::Config(path, config) => (path, config),
+        FoundEncryption::None => {
+            return refuse(
+                format!("the apiserver of {name} encrypts nothing"),
+                OTHER_KEYS,
+            );
+        }
+        FoundEncryption::Missing(path) => {
+            let why = format!("{name} lacks {}", path.display());
+            return Err(not_rotatable(
+                Key::Encryption,
+                why,
+                advice!("put it back: {}", WorkflowRequest::RestoreFiles(None)),
+            ));
+        }
+        FoundEncryption::Unknown(why) => {
+            return refuse(
+                format!("on {name}, {why}"),
+                "correct that, or name only the other keys",
+            );
+        }
+    };
+    let shown = format!("{} on {name}", path.display());
+    let resources = config.encrypted_resources();
+    if config.keys().iter().any(|key| key.starts_with("kms:")) {
+        return refuse(
+            format!("{shown} has a KMS provider"),
+            "rotate that key in the KMS, and name only the other keys",
+        );
+    }
+    if config.has_unused_keys() || resources.is_empty() {
+        return refuse(
+            format!("{shown} does not write with its keys"),
+            "finish switching encryption on or off first",
+        );
+    }
+    if let Some(wildcard) = resources.iter().find(|resource| resource.contains('*')) {
+        return refuse(
+            format!(
+                "{shown} encrypts {wildcard}, which includes values that no request can write again"
+            ),
+            OTHER_KEYS,
+        );
+    }
+    if let Some(resource) = resources
+        .iter()
+        .find(|resource| is_in_other_etcd(master, resource))
+    {
+        return refuse(
+            format!("the apiserver of {name} keeps {resource} in another etcd"),
+            OTHER_KEYS,
+        );
+    }
+    if Component::Apiserver
+        .declared(spec)
+        .1
+        .files
+        .iter()
+        .any(|file| file.path == *path)
+    {
+        let why = format!(
+            "apiserver.files has {}, so the next apply would bring the old key back",
+            path.display()
+        );
+        return refuse(
+            why,
+            "take that entry out of the cluster file; the masters keep the file",
+        );
+    }
+    match first.map(|first| (&first.name, &first.encryption)) {
+        Some((other, FoundEncryption::Config(_, expected))) if expected != config => refuse(
+            format!("{shown} has other keys or resources than on {other}"),
+            "give all masters the same file first",
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn is_in_other_etcd(master: &MasterKeys, resource: &str) -> bool {
+    let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
+    let overrides = master
+        .pods
+        .iter()
+        .filter_map(|pod| pod.flag("etcd-servers-overrides"));
+    overrides
+        .flat_map(|list| list.split(','))
+        .any(|entry| entry.starts_with(&format!("{group}/{plural}#")))
+}
+
+/// Returns the CA that a rotation replaces.
+///
+/// # Errors
+/// It can't cross-sign its successor, or serves another purpose too.
+pub fn old_ca<'a>(
+    spec: &ClusterSpec,
+    found: &'a CertificateUse,
+    key: Key,
+) -> Result<&'a CertificateFacts, Refusal> {
+    let directory = kubernetes_dir(spec);
+    let in_file = |name: String| {
+        let path = directory.join(name);
+        found
+            .stored
+            .files
+            .iter()
+            .filter(move |file| file.path == path)
+            .flat_map(CertificateFile::certificates)
+    };
+    let leaves = AUTHORITIES
+        .into_iter()
+        .filter(|(ca, _)| *ca == key)
+        .flat_map(|(_, leaf)| in_file(leaf.to_owned()));
+    let leaves = Vec::from_iter(leaves.filter(|leaf| !leaf.is_ca()));
+    let mut candidates = in_file(format!("{key}.crt"));
+    let Some(old) =
+        candidates.find(|ca| !leaves.is_empty() && leaves.iter().all(|leaf| is_leaf_of(leaf, ca)))
+    else {
+        let why = format!("no CA in {key}.crt has signed the certificates of all masters");
+        return Err(not_rotatable(
+            key,
+            why,
+            advice!("{} shows the details", Query::CheckCertificates),
+        ));
+    };
+    let Some(authority) = found.authority(old).filter(|_| old.self_signed) else {
+        let why = format!(
+            "{} is an external CA: it has an issuer, or no master has its key",
+            old.subject.text
+        );
+        return Err(not_rotatable(
+            key,
+            why,
+            "have its issuer replace it, and name only the other keys",
+        ));
+    };
+    if authority.path_len() == Some(0) {
+        return Err(not_rotatable(
+            key,
+            "it has pathlen 0, so running pods could not follow to a successor",
+            OTHER_KEYS,
+        ));
+    }
+    let other_files =
+        AUTHORITIES.map(|(ca, _)| (ca != key).then(|| directory.join(format!("{ca}.crt"))));
+    let mut others = found.stored.files.iter().filter(|file| {
+        file.is_for_etcd || other_files.iter().flatten().any(|path| *path == file.path)
+    });
+    match others.find(|file| {
+        file.certificates()
+            .any(|held| held.is_same_ca(old) || is_leaf_of(held, old))
+    }) {
+        Some(file) => Err(not_rotatable(
+            key,
+            format!("it has a second purpose, as {} shows", file.shown.display()),
+            OTHER_KEYS,
+        )),
+        None => Ok(old),
+    }
+}

@@ -1,0 +1,75 @@
+//! Collects what a rotation has to know about the masters and the workloads.
+
+use std::path::Path;
+
+use etcdha_clients::apiserver::{daemon_set_images, list_nodes, token_secrets};
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::{parallel_map, systemd};
+use etcdha_inventory::keys::{KeyFacts, MasterKeys};
+use etcdha_inventory::restoring::FoundEncryption;
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_model::file_text;
+use etcdha_planner::commands::frontend::proxy::{record_path, unit_name};
+use etcdha_planner::frontend_files::ProxyKind;
+use etcdha_steps::ApiClient;
+
+use super::record;
+use crate::apiserver::api::Api;
+use crate::hosts::{encryption, identity};
+use crate::{Cluster, ObserveError};
+
+/// The inner error says why the API can't be read.
+pub(super) async fn observe(spec: &Cluster) -> Result<Result<KeyFacts, String>, ObserveError> {
+    let masters = parallel_map(spec.control_planes(), |master| {
+        read_master(&spec.node(master))
+    });
+    let mut facts = KeyFacts {
+        masters: masters.into_iter().collect::<Result<_, _>>()?,
+        rotation: record::read(spec)?,
+        ..KeyFacts::default()
+    };
+    if spec.frontend.proxy.program.is_some() {
+        for node in identity::reachable(spec, spec.proxy_nodes()) {
+            if let Some(digest) = node.read(&record_path(ProxyKind::Haproxy))?
+                && systemd::is_active(&node.host, &unit_name(ProxyKind::Haproxy))?
+            {
+                facts.haproxies.push((node.name, file_text(&digest)));
+            }
+        }
+    }
+    Ok(add_workloads(spec, &mut facts).await.map(|()| facts))
+}
+
+fn read_master(node: &Node) -> Result<MasterKeys, FileError> {
+    let mut master = MasterKeys {
+        name: node.name.clone(),
+        pods: Vec::new(),
+        encryption: FoundEncryption::None,
+    };
+    for component in [Component::Apiserver, Component::ControllerManager] {
+        let Some(bytes) = node.read(Path::new(&component.manifest()))? else {
+            continue;
+        };
+        master
+            .pods
+            .extend(ComponentPod::parse(component, &bytes).ok());
+        if component == Component::Apiserver {
+            master.encryption = encryption::find(node, &file_text(&bytes))?;
+        }
+    }
+    Ok(master)
+}
+
+async fn add_workloads(spec: &Cluster, facts: &mut KeyFacts) -> Result<(), String> {
+    let api = Api::find(spec, None, ApiClient::TIMEOUT)?.ok_or("no master has an admin.conf")?;
+    let query = |access| async move {
+        tokio::try_join!(
+            list_nodes(&access),
+            token_secrets(&access),
+            daemon_set_images(&access)
+        )
+    };
+    (facts.nodes, facts.token_secrets, facts.daemon_sets) = Box::pin(api.query(query)).await?;
+    Ok(())
+}

@@ -1,0 +1,342 @@
+//! `etcdha certs rotate`, and its former name for etcd's CA.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_model::request::{CertificateRequest, Key, KeyChoice, KeysRequest, RotateOptions};
+use etcdha_planner::commands::cert_lifetime::keys::{Course, result};
+use etcdha_steps::key_rotation::RotationStage;
+use etcdha_workflow::cert_lifetime::{self, keys};
+
+use super::authority::{connect, observe};
+use crate::cli::change::{Change, ChangeResult, Changed, Results, Scope, nothing_to_do};
+use crate::cli::error::{CliError, Outcome};
+use crate::cli::exit_code::ExitCode;
+use crate::cli::maintenance::{Maintenance, RollingArgs, SnapshotFirst};
+use crate::cli::output::{Output, sanitize};
+use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
+use crate::cli::snapshot::file_sources;
+use crate::cli::{etcd, secrets};
+
+/// Replace keys, and lock the old ones out
+///
+/// For keys that have leaked; for an expiry, `certs renew` is enough. Pods keep running, and keys that
+/// are named together share their restarts. The certificates of a CA get new keys too. At the end, it
+/// proves that the old keys are refused. A backup is saved before and after. Without a KEY, it finishes
+/// the rotation that is under way. See docs/emergency/leaked-key.md.
+///
+/// If the key of etcd's CA is encrypted, set its passphrase in ETCDHA_CA_PASSPHRASE; the new key gets
+/// the same one.
+///
+/// Examples:
+///   $ etcdha certs rotate --all --recipient age1…
+///   $ etcdha certs rotate ca service-accounts --keep-old
+///
+/// Exit codes: 0 done, 1 failed, 3 refused, 4 partly applied, 5 a second run is needed
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct RotateArgs {
+    /// The keys to replace
+    #[arg(value_name = "KEY", value_parser = key_parser())]
+    keys: Vec<Key>,
+
+    /// Replace all keys that the cluster has
+    #[arg(long, conflicts_with_all = ["keys", "peers"], help_heading = "Behaviour")]
+    all: bool,
+
+    /// Replace no key, but put back what kubeadm or a restore has undone since the last rotation
+    #[arg(long, conflicts_with_all = ["keys", "all", "peers", "keep_old"], help_heading = "Behaviour")]
+    repair: bool,
+
+    #[command(flatten)]
+    backups: SnapshotFirst,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct RotateCaArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Args, Debug)]
+struct CommonArgs {
+    /// Replace etcd's separate CA for peers, if there is one, instead of its CA for clients
+    #[arg(long, help_heading = "Behaviour")]
+    peers: bool,
+
+    /// Stop while the old keys are still accepted, so that other clients can follow. A run without it finishes
+    #[arg(long, help_heading = "Behaviour")]
+    keep_old: bool,
+
+    /// Go on although other clients are connected to etcd, which may be locked out
+    #[arg(long, help_heading = "Behaviour")]
+    allow_other_clients: bool,
+
+    #[command(flatten)]
+    rolling: RollingArgs,
+}
+
+impl CommonArgs {
+    fn options(&self) -> RotateOptions {
+        RotateOptions {
+            for_peers: self.peers,
+            keep_old: self.keep_old,
+            allow_other_clients: self.allow_other_clients,
+        }
+    }
+}
+
+fn key_parser() -> impl TypedValueParser<Value = Key> {
+    PossibleValuesParser::new(Key::ALL.map(Key::as_str)).try_map(|name| {
+        Key::ALL
+            .into_iter()
+            .find(|key| key.as_str() == name)
+            .ok_or("it is not a key")
+    })
+}
+
+pub(super) fn run(args: &RotateArgs, session: &Session, output: &Output) -> Outcome {
+    let named = BTreeSet::from_iter(args.keys.iter().copied());
+    let is_only_etcd = named == [Key::EtcdCa].into();
+    if args.common.peers && !is_only_etcd {
+        let fix = RotateOptions {
+            for_peers: true,
+            ..RotateOptions::default()
+        };
+        return Err(CliError::usage("--peers is only for etcd-ca").fix(format!(
+            "run it by itself: {}",
+            CertificateRequest::RotateCa(fix)
+        )));
+    }
+    let command = connect(&args.common.rolling, session, output)?;
+    let has_masters = command.spec.control_planes().next().is_some();
+    if args.repair {
+        return repair(&command, &args.common.rolling, session);
+    }
+    if is_only_etcd || (args.all && !has_masters) {
+        return block_on(rotate_etcd_ca(
+            command,
+            &args.common,
+            Some(&args.backups),
+            session,
+            output,
+        ))?;
+    }
+    if !has_masters {
+        let fix = format!("for a plain etcd: {}", CertificateRequest::ROTATE_CA);
+        return Err(CliError::usage("the cluster file has no masters of Kubernetes").fix(fix));
+    }
+    let keys = match (args.all, named.is_empty()) {
+        (true, _) => KeyChoice::All,
+        (false, true) => KeyChoice::UnderWay,
+        (false, false) => KeyChoice::Named(named),
+    };
+    let request = KeysRequest {
+        keys,
+        options: args.common.options(),
+    };
+    block_on(rotate_keys(&command, args, &request, session, output))?
+}
+
+/// Under its former name, the command saves no backups.
+pub(super) fn run_as_rotate_ca(args: &RotateCaArgs, session: &Session, output: &Output) -> Outcome {
+    let command = connect(&args.common.rolling, session, output)?;
+    block_on(rotate_etcd_ca(command, &args.common, None, session, output))?
+}
+
+fn repair(command: &Maintenance<'_>, args: &RollingArgs, session: &Session) -> Outcome {
+    let request = args.request(&command.spec, session);
+    let results = Results {
+        done: "What the last rotation has left is in place again.",
+        unneeded: "nothing of a rotation was undone",
+    };
+    command.run(results, async {
+        keys::plan_repair(&request, &observe(&request.spec)?).await
+    })
+}
+
+/// Saves a backup with the keys that the cluster has now, if a recipient is known.
+async fn back_up(
+    backups: &SnapshotFirst,
+    command: &Maintenance<'_>,
+    access: &ClusterAccess,
+    session: &Session,
+    output: &Output,
+) -> Result<(), CliError> {
+    let files = file_sources(Some(&command.spec), session)?;
+    backups
+        .save_with(files, &command.spec.name, access, output)
+        .await
+}
+
+/// Running the command again would replace the keys once more.
+fn without_new_backup(error: CliError) -> CliError {
+    error.detail(
+        "the rotation has succeeded, so don't repeat it; only the backup after it is missing",
+    )
+}
+
+async fn rotate_keys(
+    command: &Maintenance<'_>,
+    args: &RotateArgs,
+    request: &KeysRequest,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let rolling = &args.common.rolling;
+    let planning = keys::plan(
+        rolling.request(&command.spec, session),
+        request,
+        secrets::ca_passphrase(),
+        command.access.clone(),
+    );
+    let Some(planned) = command.check(planning).await? else {
+        if request.keys == KeyChoice::UnderWay && session.run.interrupted().is_none() {
+            return Err(
+                CliError::usage("no key is named, and no rotation is under way")
+                    .fix("name the keys, or add --all"),
+            );
+        }
+        return nothing_to_do("the rotation is finished", output);
+    };
+    let course = planned.course().clone();
+    let scope = Scope::cluster(&command.spec);
+    let mut change = Change::new(
+        planned.plan.clone(),
+        rolling.common.change,
+        &session.run,
+        scope,
+    )
+    .shown_by_phase(session);
+    if !change.plan.is_empty() {
+        change
+            .plan
+            .notes
+            .push(args.backups.announcement_of_backups()?);
+    }
+    if course.stages.contains(&RotationStage::Accept) && session.run.interrupted().is_none() {
+        change = change.prepared_by(async {
+            let saved = back_up(&args.backups, command, &command.access, session, output).await;
+            saved.map_err(|error| error.detail("the cluster was not changed"))
+        });
+    }
+    let changed = change.run_phases(output, async |run, events| planned.apply(run, events).await);
+    match Box::pin(changed).await? {
+        Changed::DryRun => Ok(ExitCode::Done),
+        Changed::Nothing => {
+            nothing_to_do("the new keys are in use", output)?;
+            report(command, &course, output)
+        }
+        Changed::Applied(finished) => {
+            let saved = back_up(&args.backups, command, &finished.result, session, output).await;
+            output.emit(&ChangeResult::Applied(&finished.receipt))?;
+            let code = report(command, &course, output)?;
+            output.note(format!("Receipt: {}", finished.receipt.display()));
+            saved.map_err(without_new_backup)?;
+            Ok(code)
+        }
+    }
+}
+
+/// States the result. A run that has stopped unasked ends with the code for a second run.
+fn report(command: &Maintenance<'_>, course: &Course, output: &Output) -> Outcome {
+    let lines = result(course);
+    if let Some(first) = lines
+        .first()
+        .filter(|_| output.quiet && !output.format.is_machine())
+    {
+        output.raw(&format!("{first}\n"))?;
+    }
+    lines.iter().for_each(|line| output.note(sanitize(line)));
+    if course.leaves_etcd_ca {
+        output.warn(format!(
+            "etcd still trusts its old CA, whose key is lost. To finish that: {}",
+            CertificateRequest::ROTATE_CA
+        ));
+    }
+    Ok(
+        if (course.keeps_old && !course.options.keep_old) || course.leaves_etcd_ca {
+            command.end_with_problems()
+        } else {
+            ExitCode::Done
+        },
+    )
+}
+
+async fn rotate_etcd_ca(
+    command: Maintenance<'_>,
+    args: &CommonArgs,
+    backups: Option<&SnapshotFirst>,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let request = args.rolling.request(&command.spec, session);
+    let planning = async {
+        let (found, passphrase) = (observe(&request.spec)?, secrets::ca_passphrase());
+        let passphrase = passphrase.as_deref().map(String::as_str);
+        cert_lifetime::rotate(
+            &request,
+            &found,
+            args.options(),
+            passphrase,
+            &command.access,
+        )
+        .await
+    };
+    let (planned, access) = Box::pin(planning).await.map_err(etcd::observe_error)?;
+    let context = etcdha_engine::Context {
+        access: Some(access.clone()),
+        ..command.spec.context_for(&planned.plan)
+    };
+    let flags = args.rolling.common.change;
+    let mut change = Change::new(
+        planned.plan,
+        flags,
+        &session.run,
+        Scope::cluster(&command.spec),
+    );
+    if let Some(backups) = backups.filter(|_| !change.plan.is_empty()) {
+        change.plan.notes.push(backups.announcement_of_backups()?);
+        if planned.is_beginning {
+            change = change.prepared_by(async {
+                let saved = back_up(backups, &command, &command.access, session, output).await;
+                saved.map_err(|error| error.detail("the cluster was not changed"))
+            });
+        }
+    }
+    let done = match (planned.is_last, planned.is_for_peers) {
+        (true, false) => "The CA is replaced, and the members no longer trust the old one.",
+        (true, true) => {
+            "The CA for peers is replaced, and the members no longer trust the old one."
+        }
+        (false, false) => "The members have certificates of the new CA.",
+        (false, true) => "The members have certificates of the new CA for peers.",
+    };
+    let results = Results {
+        done,
+        unneeded: "the new CA is in place",
+    };
+    let changed = Box::pin(change.run_and_report(context, results, output)).await?;
+    if let (Changed::Applied(_), Some(backups)) = (&changed, backups) {
+        let saved = back_up(backups, &command, &access, session, output).await;
+        saved.map_err(without_new_backup)?;
+    }
+    if planned.is_last || flags.dry_run {
+        return Ok(ExitCode::Done);
+    }
+    output.warn(format!(
+        "the old CA is still trusted. When all other clients have the new one: {}",
+        CertificateRequest::ROTATE_CA
+    ));
+    session.run.succeeded();
+    Ok(if args.keep_old {
+        ExitCode::Done
+    } else {
+        ExitCode::Problems
+    })
+}
