@@ -22,6 +22,7 @@ mod other_releases;
 mod prediction;
 mod repoint;
 mod restore;
+mod rotation;
 mod total_loss;
 mod total_loss_with_store;
 mod upgrade;
