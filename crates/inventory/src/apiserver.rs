@@ -39,6 +39,9 @@ pub struct ApiserverPod {
     pub etcd: EtcdUse,
     /// True if a process runs with that etcd.
     pub is_in_effect: bool,
+    /// True if it has restarted within the last minutes, while its host's controller manager kept running.
+    #[serde(default)]
+    pub had_recent_outage: bool,
     /// How a step can reach it. It is missing if there is no CA to verify it with.
     pub target: Option<ApiserverTarget>,
 }

@@ -38,6 +38,8 @@ pub struct RepointedNode {
     pub ready: Result<(), String>,
     /// The etcd flags of its process, if that is visible.
     pub running: Option<EtcdFlags>,
+    /// True if it has restarted within the last minutes, while its host's controller manager kept running.
+    pub had_recent_outage: bool,
     /// Hashes (16 digits) of manifests that failed to start here.
     pub crashed: BTreeSet<String>,
     /// The last time it was repointed.

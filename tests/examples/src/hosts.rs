@@ -167,6 +167,7 @@ pub fn add_apiservers(inventory: &mut Inventory, count: u64) {
                 path: "/kube-apiserver.yaml".into(),
                 etcd: EtcdUse::default(),
                 is_in_effect: true,
+                had_recent_outage: false,
                 target: Some(target),
             }),
         }

@@ -15,6 +15,7 @@ use super::add::tests::fixtures;
 use super::enable_tls::tests::{POD, enable_tls};
 use super::{add, update};
 use crate::guards::next_start::FORCE_RULE;
+use crate::rolling::controller_manager;
 use crate::rolling::{Surroundings, needs_consent_to_pause};
 use crate::{Options, ReleaseRequest, Request, commands};
 
@@ -25,6 +26,8 @@ struct Scene {
     apiservers: u64,
     /// Whether a killed run has left the apiserver of m2 drained.
     has_leftover_drain: bool,
+    /// Whether an earlier command has just restarted the apiservers.
+    had_recent_outage: bool,
     kubernetes: Fact<KubernetesView>,
     /// The manifest of every member.
     manifest: String,
@@ -80,6 +83,7 @@ impl Scene {
             view,
             apiservers: 5,
             has_leftover_drain: false,
+            had_recent_outage: false,
             kubernetes: Fact::Absent,
             manifest: POD.replace("image: etcd", "image: registry.k8s.io/etcd:3.5.16-0"),
             has_copy: false,
@@ -104,6 +108,9 @@ impl Scene {
     fn inventory(&self) -> Inventory {
         let mut inventory = inventory(&self.spec, self.view.clone(), &self.manifest);
         add_apiservers(&mut inventory, self.apiservers);
+        for row in inventory.apiservers.known_mut().unwrap() {
+            row.pod.known_mut().unwrap().had_recent_outage = self.had_recent_outage;
+        }
         inventory.kubernetes = self.kubernetes.clone();
         inventory.hosts[0].setup.known_mut().unwrap().copies = self.copies();
         if self.has_leftover_drain {
@@ -279,6 +286,7 @@ fn turn_of_m1(plan: &Plan) -> Vec<&'static str> {
             Action::WaitRestarted(_) | Action::WaitPublished(_) | Action::WaitTls(_) => "wait",
             Action::WaitApiserver(_) => "wait for the apiserver",
             Action::VerifyMembers(_) => "verify",
+            action if *action == controller_manager::restart() => "restart the controller manager",
             _ => "another step",
         };
         kinds.push(kind);
@@ -307,6 +315,22 @@ fn every_command_takes_the_same_steps_around_a_restart() {
         let first = before
             .find(|action| matches!(action, Action::VerifyMembers(_) | Action::RestartMember(_)));
         assert!(matches!(first, Some(Action::VerifyMembers(_))), "{command}");
+    }
+}
+
+#[test]
+fn every_command_restarts_the_controller_manager_after_a_second_outage_of_its_apiserver() {
+    let scene = Scene {
+        had_recent_outage: true,
+        ..Scene::new()
+    };
+    for (command, plan) in COMMANDS {
+        let turn = turn_of_m1(&plan(&scene).unwrap());
+        assert_eq!(
+            turn[4..6],
+            ["wait for the apiserver", "restart the controller manager"],
+            "{command}"
+        );
     }
 }
 

@@ -20,6 +20,7 @@
 //!   the data accepts. They call that guard themselves.
 
 mod cluster;
+pub(crate) mod controller_manager;
 mod edit;
 mod guards;
 pub(crate) mod restart;

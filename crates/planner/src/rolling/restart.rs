@@ -141,6 +141,8 @@ impl Rolling<'_> {
                 stopped_apiserver = is_pod.then(|| apiserver.wait.file.clone());
                 turn.proofs
                     .push(Action::WaitApiserver(apiserver.wait.clone()));
+                turn.proofs
+                    .extend(apiserver.after_restart().filter(|_| is_pod));
             }
         }
         let (unit, by_hand) = match restart.restarted_by {

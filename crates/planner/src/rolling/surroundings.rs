@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, KubernetesView, Part, Releases};
 use etcdha_model::{ClientUrl, ClusterSpec, Host, NodeName, Refusal};
-use etcdha_steps::{SetDrained, Step, WaitApiserver};
+use etcdha_steps::{Action, SetDrained, Step, WaitApiserver};
 
+use super::controller_manager;
 use crate::guards::known::{require, require_present};
 
 /// What a member's turn depends on besides the member list, and what notices it.
@@ -31,6 +32,8 @@ pub struct Apiserver {
     pub is_dependent: bool,
     /// True if it is ready, with the etcd of its manifest.
     pub is_ready: bool,
+    /// True if its next restart must be followed by one of the controller manager.
+    pub had_recent_outage: bool,
 }
 
 /// A node's front end. A node without one has no servers.
@@ -127,6 +130,11 @@ impl Surroundings {
 }
 
 impl Apiserver {
+    /// Returns what has to follow a restart of this apiserver, once it serves again.
+    pub(crate) fn after_restart(&self) -> Option<Action> {
+        self.had_recent_outage.then(controller_manager::restart)
+    }
+
     /// Returns `None` if the node has no such pod, or there is no CA to verify it with.
     fn of(spec: &ClusterSpec, row: &ApiserverRow, deadline_seconds: u64) -> Option<Self> {
         let pod = row.pod.known()?;
@@ -138,6 +146,7 @@ impl Apiserver {
         };
         Some(Self {
             is_ready: pod.is_in_effect && row.ready.is_ok(),
+            had_recent_outage: pod.had_recent_outage,
             is_dependent: pod.etcd.dial.iter().all(is_own),
             wait: WaitApiserver {
                 target: Box::new(target),

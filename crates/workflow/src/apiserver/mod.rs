@@ -3,3 +3,4 @@
 pub(crate) mod api;
 pub(crate) mod credentials;
 pub mod nodes;
+pub(crate) mod outage;

@@ -16,6 +16,7 @@ use super::Collector;
 use crate::Cluster;
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{find_manifest, running_flags};
+use crate::apiserver::outage::had_recent_outage;
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
 
@@ -102,6 +103,7 @@ async fn row(
                 path: manifest.path.clone(),
                 etcd: settings.etcd.clone(),
                 is_in_effect,
+                had_recent_outage: had_recent_outage(&node),
                 target: target.clone(),
             });
             target.and_then(|target| {

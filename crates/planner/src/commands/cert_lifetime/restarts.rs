@@ -12,7 +12,7 @@ use super::draft::Draft;
 use crate::credentials::{ADMIN_CONF, kubeconfigs};
 use crate::guards::next_start::ensure_restart_keeps_members;
 use crate::request::Request;
-use crate::rolling::{MemberEdit, RollingCluster};
+use crate::rolling::{Apiserver, MemberEdit, RollingCluster, controller_manager};
 
 impl Draft<'_> {
     /// Takes a program from those that are due.
@@ -82,6 +82,7 @@ impl Draft<'_> {
                 [restart]
                     .into_iter()
                     .chain(wait)
+                    .chain(apiserver.and_then(Apiserver::after_restart))
                     .for_each(|action| rolling.push(name, action));
             })?;
         }
@@ -90,13 +91,12 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Lets each master's controller manager restart right after its apiserver.
-    ///
-    /// A leading controller manager keeps its Lease through a short outage of its apiserver, while its
-    /// watches back off. After a second outage within two minutes, they wait so long that it misses the
-    /// kubelets' heartbeats, and marks all Nodes and their pods as not ready.
+    /// Lets each master's controller manager restart right after its apiserver, because the rounds of a
+    /// rotation follow each other closely: see [`controller_manager`].
     pub(super) fn renew_controller_managers(&mut self) {
-        for step in std::mem::take(&mut self.plan.steps) {
+        let mut steps = std::mem::take(&mut self.plan.steps);
+        steps.retain(|step| step.action != controller_manager::restart());
+        for step in steps {
             let restarted = match &step.action {
                 Action::WaitApiserver(wait) => Some(wait.target.name.clone()),
                 _ => None,

@@ -16,6 +16,7 @@ use etcdha_steps::{
 use super::preflight;
 use crate::Planning;
 use crate::request::{RepointRequest, ServerSelection};
+use crate::rolling::controller_manager;
 
 /// Plans the rolling update, or refuses it.
 ///
@@ -99,7 +100,7 @@ fn node_steps(
     let path = file.path.clone();
     let deadline_seconds = request.wait_seconds;
     let etcd = desired.settings.etcd.clone();
-    Ok(vec![
+    let mut steps = vec![
         step(Action::RepointApiserver(Box::new(Repoint {
             file,
             target: target.clone(),
@@ -120,7 +121,12 @@ fn node_steps(
             etcd,
             is_same_manifest: false,
         })),
-    ])
+    ];
+    steps.extend(
+        node.had_recent_outage
+            .then(|| step(controller_manager::restart())),
+    );
+    Ok(steps)
 }
 
 /// The expected contents, which are restored if the new manifest fails to start: the current text

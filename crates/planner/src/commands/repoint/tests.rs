@@ -126,6 +126,7 @@ fn node(request: &Planning<RepointRequest>, name: &str) -> RepointedNode {
         target: Some(target(&current.settings, name)),
         ready: Ok(()),
         running: Some(current.settings.etcd.flags.clone()),
+        had_recent_outage: false,
         crashed: BTreeSet::new(),
         last: None,
         migration: None,

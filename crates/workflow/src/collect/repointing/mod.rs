@@ -30,6 +30,7 @@ use self::etcd::{compare_clusters, listed_urls, probe_servers};
 use self::history::{last_change, last_repoint};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{control_plane, file_problems, find_manifest, running_flags};
+use crate::apiserver::outage::had_recent_outage;
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
 use crate::receipts::owner::is_for_other_cluster;
@@ -134,6 +135,7 @@ impl Observer<'_> {
             target: None,
             ready: Err("there is no manifest".into()),
             running: None,
+            had_recent_outage: had_recent_outage(&node),
             crashed: crashed(&node, node.backups(&self.request.backup_dir))?,
             last: last_change(self.receipts, &member.name),
             migration: None,

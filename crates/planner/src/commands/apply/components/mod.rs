@@ -27,7 +27,7 @@ use etcdha_steps::{
 use crate::Planning;
 use crate::guards::known::{require, require_cluster, require_nodes};
 use crate::request::NodesRequest;
-use crate::rolling::{Policy, Rolling, Situation, Surroundings};
+use crate::rolling::{Apiserver, Policy, Rolling, Situation, Surroundings};
 use edit::Turn;
 
 /// The longest wait for a restarted component, in seconds. The API may be down meanwhile.
@@ -308,6 +308,11 @@ fn take_turns(
                 .plan
                 .steps
                 .push(Step::new(node, Action::ProveComponent(Box::new(proof))));
+            let next = apiserver.and_then(Apiserver::after_restart);
+            rolling
+                .plan
+                .steps
+                .extend(next.map(|action| Step::new(node, action)));
         })?;
     }
     Ok(rolling.plan)
