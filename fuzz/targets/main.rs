@@ -53,6 +53,7 @@ targets! {
     pod_log
     private_key
     repoint
+    rotation_record
     san
     saved_files
     segment
