@@ -21,8 +21,8 @@ use crate::Planning;
 use crate::commands::apply::masters::pod_of;
 use crate::guards::known::{not_collected, require, require_cluster, require_nodes};
 use crate::guards::rotation::ensure_no_rotation_of_kubernetes;
-use crate::request::{NodesRequest, WorkflowRequest};
-use crate::rolling::{Rolling, Situation, Surroundings};
+use crate::request::{Compaction, NodesRequest, Request, WorkflowRequest};
+use crate::rolling::{Rolling, Situation, Surroundings, controller_manager};
 
 const FLAG: &str = ApiserverSpec::ENCRYPTION_FLAG;
 
@@ -166,17 +166,6 @@ pub(in crate::commands::apply) fn plan(
     Ok(plan)
 }
 
-/// After a second outage of its apiserver, a leading controller manager would miss the kubelets'
-/// heartbeats: see `Draft::renew_controller_managers`.
-fn restart_of_controller_manager() -> RestartProgram {
-    RestartProgram {
-        program: Component::ControllerManager.name().to_owned(),
-        starter: Starter::Manifest(Component::ControllerManager.manifest().into()),
-        old: Vec::new(),
-        in_place: false,
-    }
-}
-
 fn switch_on(
     request: &Planning<NodesRequest>,
     inventory: &Inventory,
@@ -222,7 +211,8 @@ fn switch_on(
                 Action::EncryptSecrets(edit),
                 Action::RestartProgram(restart),
                 Action::ProveComponent(Box::new(proof)),
-                Action::RestartProgram(restart_of_controller_manager()),
+                // The first round has just interrupted this apiserver.
+                controller_manager::restart(),
             ] {
                 rolling.plan.steps.push(Step::new(name, action));
             }
@@ -242,8 +232,13 @@ fn switch_on(
     plan.differences
         .push("All Secrets are encrypted in etcd.".to_owned());
     plan.notes.push(format!(
-        "Earlier backups still have the Secrets in clear text, and so do etcd's files for a while. Later ones are useless \
-         without {}, which only a backup with a recipient includes.",
+        "Earlier backups still have the Secrets in clear text. So does etcd's history, and with it every new backup, until you \
+         run {} and then {}",
+        Request::Compact(Compaction::Keep(0)),
+        Request::Defragment { names: Vec::new(), always: true }
+    ));
+    plan.notes.push(format!(
+        "Later backups are useless without {}, which only a backup with a recipient includes.",
         path.display()
     ));
     Ok(plan)
