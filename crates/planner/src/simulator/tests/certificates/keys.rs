@@ -296,9 +296,9 @@ fn prepared(keys: &[Key]) -> Model {
     Model::new(inventory)
 }
 
-/// After each step, the run is killed. Then it is continued after some steps, and begun anew after the others.
-fn interrupt_everywhere(keys: &[Key]) {
-    let mut running = prepared(keys);
+/// Kills the run after each step. Another operator has no receipt of it, and plans from the hosts alone.
+fn interrupt_everywhere(has_receipt: bool) {
+    let mut running = prepared(&Key::ALL);
     let first = running.plan(&Options::default(), false);
     let with_receipt = continuing(
         &request(false),
@@ -306,22 +306,30 @@ fn interrupt_everywhere(keys: &[Key]) {
         &first,
         running.inventory(),
     );
+    let options = if has_receipt {
+        with_receipt
+    } else {
+        Options::default()
+    };
     for step in &first.steps {
         running.apply(step);
-        for options in [&with_receipt, &Options::default()] {
-            let mut killed = running.clone();
-            killed.etcd.simulator.settle();
-            if killed.is_rotating() {
-                killed.run(options, false);
-            }
-            killed.check_end(keys);
+        let mut killed = running.clone();
+        killed.etcd.simulator.settle();
+        if killed.is_rotating() {
+            killed.run(&options, false);
         }
+        killed.check_end(&Key::ALL);
     }
 }
 
 #[test]
-fn the_rotation_of_all_keys_can_be_killed_after_every_step() {
-    interrupt_everywhere(&Key::ALL);
+fn the_rotation_of_all_keys_is_continued_after_a_kill_at_every_step() {
+    interrupt_everywhere(true);
+}
+
+#[test]
+fn the_rotation_of_all_keys_is_finished_without_its_receipt_after_a_kill_at_every_step() {
+    interrupt_everywhere(false);
 }
 
 #[test]
