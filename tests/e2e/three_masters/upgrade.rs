@@ -6,14 +6,30 @@ use etcdha_testbed::Host;
 use etcdha_testbed::kubernetes::Kubernetes;
 
 use super::bare::{bare, edit, is_complete};
-use crate::kubernetes::masters::ETCD;
+use crate::kubernetes::masters::{ETCD, Masters};
 
 const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
 
 #[test]
 fn kubeadm_upgrades_the_cluster_and_apply_has_nothing_to_do() {
     let (new, masters) = (Kubernetes::find(), &bare(&NODES));
-    for name in NODES {
+    install_previous_release(masters, &NODES);
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &NODES);
+    let old = new.previous().version().unwrap().to_string();
+    assert!(masters.manifest("m3").contains(&old));
+
+    kubeadm_upgrade(masters, &NODES);
+    masters.wait_proven();
+    is_complete(masters, &NODES);
+    let version = new.version().unwrap().to_string();
+    assert!(masters.manifest("m3").contains(&version));
+}
+
+/// Prepares bare hosts, so that `apply` creates a cluster of the release before the hosts' own.
+pub(super) fn install_previous_release(masters: &Masters, nodes: &[&str]) {
+    let new = Kubernetes::find();
+    for name in nodes {
         install(masters.host(name), &new.previous());
     }
     // The hosts have no image of the etcd that the new kubeadm would choose.
@@ -22,13 +38,12 @@ fn kubeadm_upgrades_the_cluster_and_apply_has_nothing_to_do() {
         new.etcd_tag(ETCD).unwrap()
     );
     edit(masters, "kubeadm.yaml", "networking:", &tag);
-    masters.run_expecting(0, &["apply", "--yes"]);
-    is_complete(masters, &NODES);
-    let old = new.previous().version().unwrap().to_string();
-    assert!(masters.manifest("m3").contains(&old));
+}
 
-    let version = new.version().unwrap().to_string();
-    for name in NODES {
+/// Upgrades such a cluster to the hosts' own release, beginning with m1.
+pub(super) fn kubeadm_upgrade(masters: &Masters, nodes: &[&str]) {
+    let version = Kubernetes::find().version().unwrap().to_string();
+    for name in nodes {
         let host = masters.host(name);
         host.check(&["rm", "/usr/local/bin/kubeadm"]).unwrap();
         // The hosts have no CoreDNS, and their pause never exits, so no job of it ends.
@@ -38,7 +53,7 @@ fn kubeadm_upgrades_the_cluster_and_apply_has_nothing_to_do() {
             "--yes",
             "--ignore-preflight-errors=CreateJob,CoreDNSUnsupportedPlugins,CoreDNSMigration",
         ];
-        let part: &[&str] = if name == "m1" { &first } else { &["node"] };
+        let part: &[&str] = if *name == "m1" { &first } else { &["node"] };
         host.check(&[&["kubeadm", "upgrade"], part].concat())
             .unwrap();
         host.check(&["sh", "-ec", "rm /etc/systemd/system/kubelet.service.d/old.conf; systemctl daemon-reload; systemctl restart kubelet"])
@@ -49,9 +64,6 @@ fn kubeadm_upgrades_the_cluster_and_apply_has_nothing_to_do() {
         .kubectl("m1")
         .run(&Vec::from_iter(rollout.split(' ')))
         .unwrap();
-    masters.wait_proven();
-    is_complete(masters, &NODES);
-    assert!(masters.manifest("m3").contains(&version));
 }
 
 /// Puts that release in front of the host's own. kube-proxy stays the same program.

@@ -1,4 +1,19 @@
 //! `certs rotate` on real Kubernetes, judged by curl, kubectl and kubeadm.
+//!
+//! These things go wrong when the keys are replaced by hand, and a test here would notice each:
+//!
+//! | Trap | Test |
+//! |---|---|
+//! | `kubeadm certs renew` drops the cross certificate | `all_keys_…` |
+//! | So does `kubeadm upgrade`, and a new master has none | `after_two_rotations_…` |
+//! | An open watch outlives the CA | `all_keys_…` |
+//! | The scheduler takes the old CA from a ConfigMap | all; after a restore, `a_single_master_…` |
+//! | A node that joins takes the old CA from `cluster-info` | `after_two_rotations_…` |
+//! | Service account tokens and bootstrap tokens outlive the CA | `all_keys_…` |
+//! | An apiserver can't read what another has encrypted with the new key | `all_keys_…` |
+//! | A master that joins lacks the encryption flag | `after_two_rotations_…` |
+//! | Token Secrets keep their old tokens | `a_single_master_…` |
+//! | etcd's file keeps Secrets in clear text after their encryption | `all_keys_…` |
 
 mod writer;
 
@@ -13,11 +28,15 @@ use self::writer::Writer;
 use super::NAMES;
 use super::apply::{Fault, interrupt_every_step, read};
 use super::bare::{bare, declare, edit, is_complete};
+use super::upgrade::{install_previous_release, kubeadm_upgrade};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::takeover::fixture::{assert_has, etcdha, shell};
 
 const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
 const PKI: &str = "/etc/kubernetes/pki";
+
+/// A Secret has this text, by which it can be found in a snapshot.
+const MARK: &str = "in-clear-text";
 
 const ENCRYPT_SECRETS: &str = "apiserver: {encryptSecrets: true}\n";
 const ENCRYPTION_FLAG: &str = "apiserver:
@@ -92,8 +111,19 @@ fn kubectl(masters: &Masters, line: &str) -> String {
         .stdout
 }
 
+/// The controller manager creates the default account of a namespace some time after the namespace.
+fn wait_for_account(masters: &Masters, namespace: &str) {
+    wait::until("the default service account", READY, || {
+        masters
+            .kubectl("m1")
+            .run(&["-n", namespace, "get", "serviceaccount", "default"])
+    })
+    .unwrap();
+}
+
 /// Puts what a thief would have into /root/leak on these hosts.
 fn leak(masters: &Masters, hosts: &[&str]) {
+    wait_for_account(masters, "default");
     let field = |name: &str| {
         kubectl(
             masters,
@@ -192,9 +222,10 @@ fn all_keys_are_replaced_while_a_pod_writes() {
     etcdha(masters, 0, "apply --yes");
     kubectl(
         masters,
-        "create secret generic early --from-literal=word=first",
+        &format!(
+            "create secret generic early --from-literal=word=first --from-literal=mark={MARK}"
+        ),
     );
-    masters.record_writes();
     leak(masters, &NODES);
     assert_old_administrator_gets(masters, &NODES, "200");
     let m1 = masters.host("m1");
@@ -279,6 +310,8 @@ fn all_keys_are_replaced_while_a_pod_writes() {
     );
     assert_has(&kubectl(masters, "get secret early -o yaml"), "Zmlyc3Q=");
     assert_eq!(snapshots(masters, "backups").len(), 2);
+    // The check keeps a token, so it can begin only after the rotation.
+    masters.record_writes();
     cross_certificate_is_put_back(masters);
     is_complete(masters, &NODES);
     masters.assert_works_across_a_reboot();
@@ -297,6 +330,14 @@ fn stored_secret(masters: &Masters) -> String {
     value.stdout.chars().take(41).collect()
 }
 
+fn new_snapshot_has_mark(masters: &Masters, name: &str) -> bool {
+    etcdha(masters, 0, &format!("snapshot save {name}"));
+    let bytes = fs::read(masters.file(name)).unwrap();
+    bytes
+        .windows(MARK.len())
+        .any(|part| part == MARK.as_bytes())
+}
+
 /// Returns the name of the key.
 fn switch_encryption_on(masters: &Masters) -> String {
     assert!(!stored_secret(masters).starts_with("k8s:enc:"));
@@ -306,10 +347,17 @@ fn switch_encryption_on(masters: &Masters) -> String {
         "\napiserver:\n",
         "\napiserver:\n  encryptSecrets: true\n",
     );
+    let said = etcdha(masters, 0, "apply --yes");
     assert_has(
-        &etcdha(masters, 0, "apply --yes"),
+        &said,
         "Earlier backups still have the Secrets in clear text",
     );
+    assert!(new_snapshot_has_mark(masters, "with-history.db"));
+    for advised in ["etcd compact --keep-revisions 0", "etcd defrag --force"] {
+        assert_has(&said, &format!("etcdha {advised}"));
+        etcdha(masters, 0, &format!("{advised} --yes"));
+    }
+    assert!(!new_snapshot_has_mark(masters, "without-history.db"));
     assert_has(&etcdha(masters, 0, "apply"), "Nothing to do");
     stored_secret(masters)
         .strip_prefix("k8s:enc:secretbox:v1:")
@@ -415,16 +463,9 @@ fn a_single_master_stops_for_a_token_secret_and_its_old_backup_brings_no_key_bac
     masters.assert_works();
 }
 
-/// kubeadm renews the certificates whenever it writes a manifest, so the release need not change.
 fn kubeadm_upgrade_drops_the_cross_certificates(masters: &Masters) {
-    let m1 = masters.host("m1");
     assert_eq!(status(masters, "m1", 6443, WITH_OLD_CA), "200");
-    // The hosts have no CoreDNS, and their pause never exits, so no job of it ends.
-    shell(
-        m1,
-        "kubeadm upgrade apply $(kubeadm version -o short) --yes --force --etcd-upgrade=false \
-         --ignore-preflight-errors=CreateJob,CoreDNSUnsupportedPlugins,CoreDNSMigration",
-    );
+    kubeadm_upgrade(masters, &["m1"]);
     assert_eq!(status(masters, "m1", 6443, WITH_OLD_CA), "000");
     etcdha(masters, 0, "certs rotate --repair --yes");
     assert_eq!(status(masters, "m1", 6443, WITH_OLD_CA), "200");
@@ -435,21 +476,23 @@ fn after_two_rotations_nodes_join_and_the_last_backup_rebuilds_the_cluster() {
     let hosts = ["m1", "m2", "m3", "w1"];
     let masters = &bare(&hosts);
     declare(masters, &["m1"], ENCRYPT_SECRETS);
+    install_previous_release(masters, &["m1"]);
     etcdha(masters, 0, "apply --yes");
     kubectl(masters, "create secret generic early");
     assert!(stored_secret(masters).starts_with("k8s:enc:"));
     leak(masters, &hosts);
-    for directory in ["first", "second"] {
+    let rotate = |keys: &str, directory: &str| {
+        let backups = backups_to(masters, directory);
         etcdha(
             masters,
             0,
-            &format!(
-                "certs rotate ca front-proxy-ca --yes --allow-quorum-risk {}",
-                backups_to(masters, directory)
-            ),
+            &format!("certs rotate {keys} --yes --allow-quorum-risk {backups}"),
         );
-    }
+    };
+    rotate("ca front-proxy-ca", "first");
     kubeadm_upgrade_drops_the_cross_certificates(masters);
+    masters.wait_healthy();
+    rotate("--all", "second");
     shell(masters.host("m1"), "kubeadm reset --force");
     let earlier = format!(
         "restore {} --identity identity.txt --dry-run",

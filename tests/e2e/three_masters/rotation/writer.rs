@@ -87,12 +87,7 @@ impl<'a> Writer<'a> {
             masters,
             "-n writer create rolebinding writer --clusterrole=cluster-admin --serviceaccount=writer:default",
         );
-        wait::until("the account of the writer", READY, || {
-            masters
-                .kubectl("m1")
-                .run(&["-n", "writer", "get", "serviceaccount", "default"])
-        })
-        .unwrap();
+        super::wait_for_account(masters, "writer");
         super::kubectl(masters, "create -f /root/writer.json");
         wait::until("the first write", READY, || {
             worker.check(&["grep", "-q", "status 201", "/out/a.log"])
