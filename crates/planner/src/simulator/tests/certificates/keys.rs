@@ -16,7 +16,7 @@ use etcdha_steps::key_rotation::RotationStage;
 use etcdha_steps::{Action, Plan, Step};
 
 use super::super::{continuing, plan};
-use super::{Cluster, masters};
+use super::{Cluster, is_trusted, masters};
 use crate::request::{CertificateRequest, Key, KeyChoice, KeysRequest, RotateOptions};
 use crate::{Options, Request};
 
@@ -220,7 +220,7 @@ impl Model {
                 .flat_map(|chain| bundles.iter().map(move |bundle| (chain, bundle)))
             {
                 assert!(
-                    chain[0].is_trusted_by(bundle, &chain[1..]),
+                    is_trusted(chain, bundle),
                     "after {} on {}, {what} is rejected",
                     step.action,
                     step.on

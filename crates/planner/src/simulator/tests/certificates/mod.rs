@@ -7,7 +7,8 @@ pub(crate) mod clusters;
 mod keys;
 pub(crate) mod masters;
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::certificate_files::{CertificateFiles, ETCD};
 use etcdha_inventory::{Fact, Inventory};
@@ -23,6 +24,20 @@ use crate::simulator::Simulator;
 use crate::{Options, Request};
 
 const PORTS: [u16; 2] = [2379, 2380];
+
+/// Returns true if a leaf, followed by its chain, leads to a CA of the bundle.
+///
+/// Most steps change no certificate, so the answer is remembered. The signatures would take minutes.
+fn is_trusted(chain: &[CertificateFacts], bundle: &[CertificateFacts]) -> bool {
+    thread_local! {
+        static TRUSTED: RefCell<BTreeSet<[Vec<Vec<u8>>; 2]>> = RefCell::default();
+    }
+    let question = [chain, bundle].map(|all| Vec::from_iter(all.iter().map(|one| one.der.clone())));
+    TRUSTED.with_borrow_mut(|trusted| {
+        trusted.contains(&question)
+            || (chain[0].is_trusted_by(bundle, &chain[1..]) && trusted.insert(question))
+    })
+}
 
 #[derive(Clone)]
 struct Cluster {
@@ -81,10 +96,9 @@ impl Cluster {
             for file in
                 files.filter(|file| file.servers.iter().any(|(_, server)| server.port == *port))
             {
-                let (leaf, chain) = file.chains[0].split_first().unwrap();
                 let path = file.shown.display();
                 assert!(
-                    leaf.is_trusted_by(trusted, chain),
+                    is_trusted(&file.chains[0], trusted),
                     "after {}, {node} rejects {path}",
                     step.action
                 );
