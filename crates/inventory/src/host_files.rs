@@ -7,21 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use etcdha_manifest::MEMBER_FILES;
 use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_model::PkiSpec;
 use etcdha_steps::needs_content;
 
 use crate::EtcdSetup;
-
-/// The flags that name the certificates of a member.
-pub const MEMBER_FILES: [&str; 6] = [
-    "cert-file",
-    "key-file",
-    "trusted-ca-file",
-    "peer-cert-file",
-    "peer-key-file",
-    "peer-trusted-ca-file",
-];
 
 /// The flags that name further certificates of a member, which `certs gen` does not write.
 const OTHER_MEMBER_FILES: [&str; 4] = [

@@ -44,6 +44,6 @@ pub use etcd_pod::{
     RenderError, UrlForms, attempt_of, check_release, holds_etcd_pod, is_default_flag,
     is_derived_flag, render,
 };
-pub use etcd_service::{EtcdService, EtcdSettings, settings_of_process};
+pub use etcd_service::{EtcdService, EtcdSettings, MEMBER_FILES, settings_of_process};
 pub use systemd::{UnitConfig, UnitError, UnitFiles, is_unit_of, render_unit};
 pub use yaml::Position;

@@ -20,8 +20,8 @@ const IDENTITY: [&str; 6] = [
     "initial-cluster-state",
 ];
 
-/// The flags for the files that etcdha provides.
-const TLS_FILES: [&str; 6] = [
+/// The flags that name the certificates of a member, which etcdha provides.
+pub const MEMBER_FILES: [&str; 6] = [
     "cert-file",
     "key-file",
     "trusted-ca-file",
@@ -54,7 +54,7 @@ impl EtcdService {
     pub fn for_member(&self, member: &EtcdConfig) -> Result<Self, String> {
         let wanted = FlagSet::of(member).map_err(|error| error.to_string())?;
         let (found, mut edited) = (self.all_settings()?, self.clone());
-        let files = TLS_FILES
+        let files = MEMBER_FILES
             .into_iter()
             .filter(|flag| found.contains_key(*flag));
         let extra = member.extra_args.iter().map(|it| it.name.as_str());

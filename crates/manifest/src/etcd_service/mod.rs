@@ -22,6 +22,7 @@ use super::pod::StaticPod;
 use super::yaml;
 
 pub(crate) use config_file::is_ignored_in_file;
+pub use inherit::MEMBER_FILES;
 
 /// Marks a value that only systemd or a shell can determine.
 const UNRESOLVED: char = '\u{fffc}';

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::StoredCluster;
-use etcdha_inventory::host_files::MEMBER_FILES;
 use etcdha_inventory::remains::{MemberRemains, Remains, StartFiles};
 use etcdha_inventory::{EtcdSetup, HostFacts, Inventory, MANIFEST_DIR};
+use etcdha_manifest::MEMBER_FILES;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{
     ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, RefusalId, Topology, advice,
