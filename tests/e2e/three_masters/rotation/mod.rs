@@ -466,9 +466,15 @@ fn a_single_master_stops_for_a_token_secret_and_its_old_backup_brings_no_key_bac
 fn kubeadm_upgrade_drops_the_cross_certificates(masters: &Masters) {
     assert_eq!(status(masters, "m1", 6443, WITH_OLD_CA), "200");
     kubeadm_upgrade(masters, &["m1"]);
+    masters.wait_healthy();
     assert_eq!(status(masters, "m1", 6443, WITH_OLD_CA), "000");
     etcdha(masters, 0, "certs rotate --repair --yes");
-    assert_eq!(status(masters, "m1", 6443, WITH_OLD_CA), "200");
+    // The upgraded kubelet starts the apiserver once more, at a time of its own choice.
+    wait::until("an answer to a client with the old CA", READY, || {
+        anyhow::ensure!(status(masters, "m1", 6443, WITH_OLD_CA) == "200");
+        Ok(())
+    })
+    .unwrap();
 }
 
 #[test]
