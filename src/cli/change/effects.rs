@@ -160,7 +160,11 @@ fn restarts(plan: &Plan) -> Vec<String> {
                 }
             }
             // The wait follows a new manifest that switches leader election on.
-            Action::WaitLease(wait) if wait.node.is_none() => restarted.push((&wait.program, on)),
+            Action::WaitLease(wait)
+                if wait.node.is_none() && !is_restarted(plan, step, &wait.program) =>
+            {
+                restarted.push((&wait.program, on));
+            }
             Action::ProveComponent(prove) => restarted.push((prove.serves.program(), on)),
             Action::RepointApiserver(_) => restarted.push(("the apiserver", on)),
             // The proof that follows is counted.
@@ -176,6 +180,13 @@ fn restarts(plan: &Plan) -> Vec<String> {
     for name in plan.phases.iter().flat_map(|phase| &phase.restarts) {
         restarted.push(("etcd", name.as_str()));
     }
+    for (program, _) in &mut restarted {
+        *program = match *program {
+            "kube-apiserver" => "the apiserver",
+            "kubelet" => "the kubelet",
+            other => other,
+        };
+    }
     let mut phrases = Phrases::default();
     for restart @ (program, on) in &restarted {
         let times = match restarted.iter().filter(|other| *other == restart).count() {
@@ -186,6 +197,12 @@ fn restarts(plan: &Plan) -> Vec<String> {
         phrases.add(&format!("{program} on {NAMES}{times}"), on);
     }
     phrases.texts()
+}
+
+/// True if a step of the plan restarts that program on the host of `wait`.
+fn is_restarted(plan: &Plan, wait: &Step, program: &str) -> bool {
+    let mut own = plan.steps.iter().filter(|step| step.on == wait.on);
+    own.any(|step| matches!(&step.action, Action::RestartProgram(it) if it.program == program))
 }
 
 /// True if the plan also starts the unit that `stop` stops.

@@ -1,6 +1,6 @@
 use etcdha_steps::{
     ApiClient, Compact, CopyFromMaster, CredentialFiles, DeleteNode, DrainNode, JoinPart,
-    KubeadmJoin, KubeadmReset, Kubelet, SetServer, Target,
+    KubeadmJoin, KubeadmReset, Kubelet, RestartProgram, SetServer, Starter, Target, WaitLease,
 };
 
 use super::*;
@@ -206,4 +206,34 @@ fn a_postponed_restart_is_something_to_do() {
     let shown = text(&plan, Detail::Phases);
     assert!(!shown.contains("Nothing to do"), "{shown}");
     assert!(shown.contains("! --no-restart postpones"), "{shown}");
+}
+
+#[test]
+fn a_restart_is_counted_once_and_under_one_name() {
+    let restart = |program: &str| {
+        let restart = RestartProgram {
+            program: program.to_owned(),
+            starter: Starter::Unit(program.to_owned()),
+            old: vec![(1, 1)],
+            in_place: false,
+        };
+        Step::new("m1", Action::RestartProgram(restart))
+    };
+    let wait = Action::WaitLease(WaitLease {
+        api: api(),
+        program: "kube-scheduler".to_owned(),
+        node: None,
+        deadline_seconds: 1,
+    });
+    let steps = [
+        restart("kube-scheduler"),
+        Step::new("m1", wait),
+        restart("kubelet"),
+    ];
+    let mut plan = Plan::default();
+    plan.append_phase(phase("restart", steps));
+    assert_has(
+        &text(&plan, Detail::Phases),
+        &["Restarts: kube-scheduler on m1; the kubelet on m1."],
+    );
 }
