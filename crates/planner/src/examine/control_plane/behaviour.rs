@@ -232,6 +232,11 @@ fn kubelet_failures(
             "on {master}, move apiserver-kubelet-client.crt and .key out of /etc/kubernetes/pki, \
              then: kubeadm init phase certs apiserver-kubelet-client"
         )
+    } else if why.contains("tls: internal error") {
+        // A kubelet with serverTLSBootstrap answers so until it has a certificate.
+        "approve the kubelets' requests for serving certificates: kubectl get csr, then kubectl \
+         certificate approve NAME"
+            .to_owned()
     } else {
         format!(
             "allow TCP from {master} to port 10250 of {nodes}, at the addresses of: kubectl get \

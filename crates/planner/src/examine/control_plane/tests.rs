@@ -315,6 +315,18 @@ fn apiservers_that_all_reach_no_kubelet_are_all_at_fault() {
 }
 
 #[test]
+fn a_kubelet_that_waits_for_its_serving_certificate_is_not_blamed_on_a_firewall() {
+    let status = changed(|case| {
+        let all = case.behaviour().apiservers.iter_mut();
+        for (_, result) in all.flat_map(|probes| &mut probes.kubelets) {
+            *result = ProbeResult::Failed("remote error: tls: internal error".to_owned());
+        }
+    });
+    let advice = status.weaknesses[0].to_string();
+    assert!(advice.contains("kubectl certificate approve"), "{advice}");
+}
+
+#[test]
 fn what_a_cluster_never_had_is_not_lost_with_a_master() {
     let status = changed(|case| {
         case.behaviour().dns = Some(ClusterDns::default());
