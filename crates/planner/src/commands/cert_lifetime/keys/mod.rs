@@ -137,7 +137,7 @@ impl Course {
         }
         self.leaves_etcd_ca = !self.keeps_old && predicted.rotation_state.known().is_some();
         if !joined.is_empty() {
-            notes::describe(&mut joined, self);
+            notes::describe(&mut joined, self, request.spec);
         }
         Ok((joined, stages))
     }

@@ -1,8 +1,9 @@
 //! Says whom a rotation locks out, and what it can't undo.
 
 use etcdha_inventory::keys::{KeyFacts, KeyRotation};
-use etcdha_model::some_of;
+use etcdha_model::{ClusterSpec, some_of};
 use etcdha_steps::Plan;
+use etcdha_steps::key_rotation::RotationStage;
 
 use super::Course;
 use crate::request::{CertificateRequest, Key, SetupRequest};
@@ -50,7 +51,7 @@ fn names(names: &[String]) -> String {
     some_of(names.iter().map(String::as_str))
 }
 
-pub(super) fn describe(plan: &mut Plan, course: &Course) {
+pub(super) fn describe(plan: &mut Plan, course: &Course, spec: &ClusterSpec) {
     let nouns = Vec::from_iter(course.keys.iter().map(|key| key.noun())).join(", ");
     plan.differences.push(format!("New keys: {nouns}."));
     let when = if course.keeps_old {
@@ -81,6 +82,19 @@ pub(super) fn describe(plan: &mut Plan, course: &Course) {
             "These network plugins keep a copy of their token on each node: {}. Unless they restart after the new key is in use, no new pod starts.",
             names(plugins)
         ));
+    }
+    let is_beginning = course.stages.contains(&RotationStage::Accept);
+    if is_beginning
+        && spec
+            .backup
+            .as_ref()
+            .is_some_and(|backup| !backup.recipients.is_empty())
+    {
+        plan.notes.push(
+            "Scheduled backups will have the new keys. If the identity that opens them has leaked, first change \
+             backup.recipients, and apply that."
+                .to_owned(),
+        );
     }
     plan.notes
         .push("Run no kubeadm join, upgrade or certs renew meanwhile.".to_owned());
