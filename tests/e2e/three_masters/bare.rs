@@ -68,15 +68,20 @@ pub(super) fn declare(masters: &Masters, names: &[&str], more: &str) {
         if is_external { "external" } else { "stacked" }
     );
     for name in names {
-        let roles = match name.as_bytes()[0] {
-            b'w' => ", roles: [worker]",
-            b'm' if is_external => ", roles: [control-plane]",
-            _ => "",
-        };
-        let address = masters.host(name).address();
-        text += &format!("- {{name: {name}, address: {address}, ssh: {name}{roles}}}\n");
+        text += &member_line(masters, name, is_external);
     }
     masters.operator().write("etcdha.yaml", &text).unwrap();
+}
+
+/// Returns the entry of a host in the cluster file.
+pub(super) fn member_line(masters: &Masters, name: &str, is_external: bool) -> String {
+    let roles = match name.as_bytes()[0] {
+        b'w' => ", roles: [worker]",
+        b'm' if is_external => ", roles: [control-plane]",
+        _ => "",
+    };
+    let address = masters.host(name).address();
+    format!("- {{name: {name}, address: {address}, ssh: {name}{roles}}}\n")
 }
 
 pub(super) fn edit(masters: &Masters, file: &str, from: &str, to: &str) {

@@ -27,7 +27,7 @@ use etcdha_testbed::{run, wait};
 use self::writer::Writer;
 use super::NAMES;
 use super::apply::{Fault, interrupt_every_step, read};
-use super::bare::{bare, declare, edit, is_complete};
+use super::bare::{bare, declare, edit, is_complete, member_line};
 use super::upgrade::{install_previous_release, kubeadm_upgrade};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::takeover::fixture::{assert_has, etcdha, shell};
@@ -466,6 +466,24 @@ fn a_single_master_stops_for_a_token_secret_and_its_old_backup_brings_no_key_bac
 fn kubeadm_upgrade_drops_the_cross_certificates(masters: &Masters) {
     assert_eq!(status(masters, "m1", 6443, WITH_OLD_CA), "200");
     kubeadm_upgrade(masters, &["m1"]);
+    // The independent check takes the name of its image from m1, and the other hosts have only the new one.
+    let pause = |name| {
+        let list = "ctr -n=k8s.io images ls -q | grep /pause:";
+        masters
+            .host(name)
+            .check(&["sh", "-c", list])
+            .unwrap()
+            .stdout
+    };
+    for old in pause("m1")
+        .lines()
+        .filter(|image| !pause("m2").lines().any(|own| own == *image))
+    {
+        shell(
+            masters.host("m1"),
+            &format!("ctr -n=k8s.io images rm {old}"),
+        );
+    }
     masters.wait_healthy();
     assert_eq!(status(masters, "m1", 6443, WITH_OLD_CA), "000");
     etcdha(masters, 0, "certs rotate --repair --yes");
@@ -516,7 +534,16 @@ fn after_two_rotations_nodes_join_and_the_last_backup_rebuilds_the_cluster() {
             snapshots(masters, "second")[1]
         ),
     );
-    declare(masters, &hosts, ENCRYPT_SECRETS);
+    let others = hosts[1..]
+        .iter()
+        .map(|name| member_line(masters, name, false));
+    let first = member_line(masters, "m1", false);
+    edit(
+        masters,
+        "etcdha.yaml",
+        &first,
+        &(first.clone() + &others.collect::<String>()),
+    );
     etcdha(masters, 0, "apply --yes");
     assert_old_administrator_gets(masters, &hosts, "401");
     for name in NAMES {
