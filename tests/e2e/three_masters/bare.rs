@@ -159,7 +159,7 @@ fn is_bare(masters: &Masters, name: &str) {
 }
 
 /// kubectl on the operator's machine.
-fn kubectl(masters: &Masters, arguments: &[&str]) -> Output {
+pub(super) fn kubectl(masters: &Masters, arguments: &[&str]) -> Output {
     let mut command = masters.operator().command("kubectl");
     capture(
         command

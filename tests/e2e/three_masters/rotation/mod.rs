@@ -18,6 +18,7 @@
 mod writer;
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Instant;
@@ -550,6 +551,35 @@ fn after_two_rotations_nodes_join_and_the_last_backup_rebuilds_the_cluster() {
         assert_eq!(status(masters, name, 6443, WITH_OLD_CA), "200", "{name}");
     }
     is_complete(masters, &hosts);
+}
+
+#[test]
+fn an_external_etcd_and_a_haproxy_follow_the_new_keys() {
+    let (hosts, nodes) = (["m1", "m2", "e1", "e2", "e3"], ["m1", "m2"]);
+    let masters = &bare(&hosts);
+    let outside = Ipv4Addr::from_bits(masters.host("m1").address().to_bits() + 100);
+    let proxy =
+        format!("frontend: {{proxy: {{program: haproxy, address: {outside}, interface: eth0}}}}\n");
+    declare(masters, &hosts, &proxy);
+    for name in ["e1", "e2", "e3"] {
+        masters.install_etcd(name);
+        masters
+            .host(name)
+            .check(&["useradd", "--system", "etcd"])
+            .unwrap();
+    }
+    etcdha(masters, 0, "apply --yes");
+    leak(masters, &nodes);
+    etcdha(masters, 0, "kubeconfig --out prod.conf");
+    let from_outside = || super::bare::kubectl(masters, &["get", "nodes"]);
+    assert!(from_outside().status.success());
+
+    etcdha(masters, 0, "certs rotate --all --yes");
+    assert_has(&from_outside().stderr, "You must be logged in");
+    etcdha(masters, 0, "kubeconfig --out prod.conf --force");
+    assert!(from_outside().status.success());
+    assert_old_administrator_gets(masters, &nodes, "401");
+    is_complete(masters, &nodes);
 }
 
 #[test]
