@@ -160,8 +160,10 @@ fn only_the_one_with_a_wrong_file_is_rolled_back(masters: &Masters) {
         NEW_CA,
     ];
     let failed = masters.run_expecting(4, &repoint);
+    // The step's number depends on whether a controller manager has restarted before it.
+    let undone = Vec::from_iter(failed.stderr.lines().filter(|line| line.starts_with('↶')));
     assert!(
-        failed.stderr.contains("undone: step 4"),
+        matches!(undone[..], [line] if line.contains("write kube-apiserver.yaml") && line.ends_with("m2")),
         "{}",
         failed.stderr
     );
