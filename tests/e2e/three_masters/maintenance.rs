@@ -69,7 +69,8 @@ fn change_authorities(masters: &Masters, run: &dyn Fn(&str)) {
     // An abandoned run may have done everything but its last step.
     as_admin(
         "kubectl -n kube-public create cm cluster-info --from-file=kubeconfig=/root/old \
-         --dry-run=client -o yaml | kubectl replace -f -",
+         --dry-run=client -o json >/root/patch; \
+         kubectl -n kube-public patch cm cluster-info --type=merge --patch-file=/root/patch",
     );
     assert_has(
         &etcdha(masters, 0, "certs renew-ca --validity 20y --yes"),
