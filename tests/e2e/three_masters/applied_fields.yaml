@@ -58,7 +58,8 @@ fields:
   frontend.accept: {value: [401], host: w1, run: *front-end, shows: '401'}
   frontend.failClosed: {value: true, host: w1, run: *front-end, shows: 'failClosed: true'}
   frontend.proxy.program: {value: haproxy, run: ps -o comm -C haproxy, shows: haproxy}
-  frontend.proxy.address: {value: OUTSIDE, run: ip address, shows: OUTSIDE}
+  # Either proxy may have the address.
+  frontend.proxy.address: {value: OUTSIDE, run: 'curl -sk -m 5 https://OUTSIDE:9443/livez', shows: ok}
   frontend.proxy.port: {value: 9443, run: ss -ltn, shows: ':9443'}
   frontend.proxy.nodes: {value: [m1, w1], host: w1, run: ps -o comm -C haproxy, shows: haproxy}
   frontend.proxy.interface: {value: eth0, run: *keepalived, shows: interface eth0}
