@@ -23,7 +23,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Instant;
 
-use etcdha_testbed::{run, wait};
+use etcdha_testbed::{Host, run, wait};
 
 use self::writer::Writer;
 use super::NAMES;
@@ -216,8 +216,31 @@ fn containers(masters: &Masters) -> String {
     of("-n writer") + &of("-n kube-system -l k8s-app=kube-proxy")
 }
 
+/// Keeps a watch of Secrets open on m1 with the leaked certificate, and opens a new one for as long as that
+/// is allowed.
+fn start_thief(m1: &Host) {
+    let watch = format!(
+        "https://{}:6443/api/v1/namespaces/default/secrets?watch=1&timeoutSeconds=3600",
+        m1.address()
+    );
+    shell(
+        m1,
+        &format!(
+            "systemd-run --unit thief sh -c 'while :; do curl -sN {AS_OLD_ADMIN} \"{watch}\" >>/root/stolen; sleep 1; done'"
+        ),
+    );
+}
+
+/// Checks that the thief has seen the Secret from before the rotation, and does not see a new one.
+fn assert_thief_sees_nothing_new(masters: &Masters) {
+    kubectl(masters, "create secret generic late");
+    shell(
+        masters.host("m1"),
+        "sleep 2; grep -q early /root/stolen; test -z \"$(grep '\"late\"' /root/stolen)\"; systemctl stop thief",
+    );
+}
+
 #[test]
-#[expect(clippy::print_stdout, reason = "the manual quotes these figures")]
 fn all_keys_are_replaced_while_a_pod_writes() {
     let masters = &bare(&NODES);
     etcdha(masters, 0, "apply --yes");
@@ -231,17 +254,7 @@ fn all_keys_are_replaced_while_a_pod_writes() {
     assert_old_administrator_gets(masters, &NODES, "200");
     let m1 = masters.host("m1");
     shell(m1, "kubeadm token create");
-    let watch = format!(
-        "https://{}:6443/api/v1/namespaces/default/secrets?watch=1&timeoutSeconds=3600",
-        m1.address()
-    );
-    // The thief opens a new watch for as long as that is allowed.
-    shell(
-        m1,
-        &format!(
-            "systemd-run --unit thief sh -c 'while :; do curl -sN {AS_OLD_ADMIN} \"{watch}\" >>/root/stolen; sleep 1; done'"
-        ),
-    );
+    start_thief(m1);
     let writer = Writer::start(masters);
     let first_key = switch_encryption_on(masters);
     let begin = Instant::now();
@@ -295,11 +308,7 @@ fn all_keys_are_replaced_while_a_pod_writes() {
         ),
         [""; 0]
     );
-    kubectl(masters, "create secret generic late");
-    shell(
-        m1,
-        "sleep 2; grep -q early /root/stolen; test -z \"$(grep '\"late\"' /root/stolen)\"; systemctl stop thief",
-    );
+    assert_thief_sees_nothing_new(masters);
     shell(
         m1,
         "test -z \"$(kubeadm token list)\"; test -z \"$(grep -rl 'PRIVATE KEY' /var/lib/etcdha/receipts)\"",
