@@ -65,7 +65,7 @@ pub struct Run {
     unfinished: OnceLock<Option<Unfinished>>,
     /// The `command` of the plan that was checked last.
     planned: Mutex<Option<String>>,
-    /// A second attempt to close the continued run would take the first for another run's change.
+    /// The run that this one continues is closed only once.
     closing: Once,
 }
 
@@ -358,6 +358,8 @@ impl Run {
     pub fn close(&self, unfinished: &Unfinished, result: RunResult) -> Result<(), RunError> {
         let scope = Scope::of_receipt(&unfinished.receipt, None);
         let _locks = self.lock_unchanged(&scope, &self.invocation.request.command)?;
+        // The command may apply another plan, which must not take this write for another run's.
+        locked(&self.baseline).ignore(unfinished.receipt.file_name());
         let closed = unfinished.close(result, &self.receipts(), &self.hosts());
         closed.map_err(|error: ReceiptError| ObserveError::from(error).into())
     }
@@ -385,5 +387,48 @@ impl Run {
 impl From<FileError> for RunError {
     fn from(error: FileError) -> Self {
         Self::Observe(error.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_engine::{load_receipt, store_receipt};
+    use etcdha_steps::MemberRecord;
+    use jiff::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_command_can_apply_another_plan_after_it_has_closed_an_earlier_run() {
+        let state = tempfile::tempdir().unwrap();
+        let receipts = state.path().join("receipts");
+        std::fs::create_dir(&receipts).unwrap();
+        let store = |second| {
+            let started = Timestamp::from_second(second).unwrap();
+            let mut receipt = Receipt::new(Plan::default(), Vec::new(), "/".into(), started);
+            let (name, address) = ("m1".parse().unwrap(), "10.0.0.11".parse().unwrap());
+            receipt.cluster = Some(ClusterRecord {
+                name: "prod".into(),
+                members: vec![MemberRecord { name, address }],
+            });
+            let path = receipts.join(receipt.file_name());
+            store_receipt(&receipt, &path).unwrap();
+            Unfinished {
+                receipt,
+                path: path.into(),
+                is_running: false,
+            }
+        };
+        let earlier = store(1);
+        let scope = Scope::of_receipt(&earlier.receipt, None);
+        let run = Run::new(Invocation::default(), state.path().to_owned());
+
+        run.close(&earlier, RunResult::Continued).unwrap();
+        assert!(!load_receipt(&earlier.path).unwrap().can_resume());
+        run.lock_unchanged(&scope, "member update").unwrap();
+
+        store(2);
+        let refused = run.lock_unchanged(&scope, "member update");
+        assert!(matches!(refused, Err(RunError::Stale(_))));
     }
 }
