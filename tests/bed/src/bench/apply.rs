@@ -163,7 +163,7 @@ fn bare_by_kubeadm(hosts: &Hosts) -> Result<Instant> {
     let join = kubeadm_init(m1, &format!("controlPlaneEndpoint: {}:6443", m1.address()))?;
     join.master(m2)?;
     join.master(m3)?;
-    join.worker(w1)?;
+    join.worker_without_waiting(w1)?;
     Ok(begin)
 }
 

@@ -4,12 +4,16 @@
 //! kubeadm's defaults only where the hosts share one machine and have no registry.
 
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 
 use super::programs::Kubernetes;
 use super::{ETCD, Kubeadm};
 use crate::host::Host;
+use crate::wait;
+
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Where the first master keeps the file that `kubeadm init` was given.
 pub const KUBEADM_CONFIG: &str = "/root/kubeadm.yaml";
@@ -87,11 +91,26 @@ impl JoinCommand {
         })
     }
 
-    /// Joins a host as a worker, which takes a few seconds.
+    /// Joins a host as a worker, and waits until it has its Node. That takes a few seconds.
+    ///
+    /// # Errors
+    /// kubeadm fails, or the kubelet does not register.
+    pub fn worker(&self, host: &Host) -> Result<()> {
+        self.worker_without_waiting(host)?;
+        // The kubelet's certificate has the Node's name, which need not be that of the host.
+        let script = "subject=$(openssl x509 -noout -subject -nameopt RFC2253 \
+                      -in /var/lib/kubelet/pki/kubelet-client-current.pem) && name=${subject#*system:node:} && \
+                      kubectl --kubeconfig /etc/kubernetes/kubelet.conf get node \"${name%%,*}\"";
+        wait::until("the worker's Node", REGISTRATION_TIMEOUT, || {
+            host.check(&["sh", "-c", script]).map(drop)
+        })
+    }
+
+    /// Only runs `kubeadm join`, which may end before the kubelet has registered its Node.
     ///
     /// # Errors
     /// kubeadm fails.
-    pub fn worker(&self, host: &Host) -> Result<()> {
+    pub fn worker_without_waiting(&self, host: &Host) -> Result<()> {
         self.run(host, &[], &[])
     }
 
