@@ -3,12 +3,14 @@
 use std::fs;
 
 use etcdha_testbed::kubernetes::{ETCD, Kubeadm, Kubectl};
+use etcdha_testbed::wait;
 
 use super::fixture::{Fixture, MASTER};
 use super::{ALL, lose_disk};
 use crate::cluster::Cluster;
 use crate::cluster_recover::etcd_flag;
 use crate::kubernetes::masters::READY;
+use crate::support::TIMEOUT;
 
 const STEPS: [&str; 3] = [
     "kube-apiserver.yaml",
@@ -56,6 +58,21 @@ fn declare(cluster: &Cluster, file: &str, more: &str) {
     fs::write(cluster.dir.join(file), text + more).unwrap();
 }
 
+/// The master looks like a node that has joined after the snapshot, but no step could restart its kubelet.
+fn a_kubelet_without_systemd_is_left_to_the_operator(cluster: &Cluster) {
+    let plan = wait::until("the plan of a recovery", TIMEOUT, || {
+        let output = cluster.run(&["recover", "rescued.db", &etcd_flag(), "--dry-run"]);
+        anyhow::ensure!(output.status.success(), "{output:?}");
+        Ok(Vec::from_iter(output.stdout.split_whitespace()).join(" "))
+    })
+    .unwrap();
+    assert!(!plan.contains("restart kubelet m5"), "{plan}");
+    assert!(
+        plan.contains("restart the kubelet on each such host"),
+        "{plan}"
+    );
+}
+
 /// All five hosts vote at first.
 pub(super) async fn run(fixture: &mut Fixture) {
     let cluster = &fixture.cluster;
@@ -96,6 +113,9 @@ pub(super) async fn run(fixture: &mut Fixture) {
         lose_disk(cluster.host(name));
     }
     declare(cluster, "etcdha.yaml", "");
+    a_kubelet_without_systemd_is_left_to_the_operator(cluster);
+    // The stand-in for the kubelet registers no Node, so the recovery must not wait for one.
+    fs::remove_file(cluster.host(MASTER).path("/etc/kubernetes/kubelet.conf")).unwrap();
     fixture.run_with_faults(
         &format!("recover rescued.db {} --timeout=2s", etcd_flag()),
         "m1",

@@ -189,7 +189,7 @@ pub enum Registration {
     InSnapshot,
     /// It has not. These are the ID and the start time of each process of the kubelet.
     Missing(Vec<(u32, u64)>),
-    /// It has none of that name, and the host can't be used to find out more.
+    /// It has none of that name, and the host can't be examined or has no systemd that could restart it.
     Unknown,
 }
 

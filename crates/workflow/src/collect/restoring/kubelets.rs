@@ -6,7 +6,7 @@ use std::time::Duration;
 use etcdha_clients::apiserver::list_nodes;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::node_names;
-use etcdha_host::{parallel_map, stat};
+use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_inventory::restoring::{InspectedSnapshot, ObservedKubelet, Registration};
 use etcdha_model::MemberSpec;
 use etcdha_model::kubernetes::ListedNode;
@@ -92,7 +92,9 @@ fn observe_one(
     found.node = kubelet::certified_name(&host).unwrap_or(found.node);
     if names.contains(&found.node) {
         found.registration = Registration::InSnapshot;
-    } else if let (true, Ok(processes)) = (host.host.can_run(), host.processes("kubelet")) {
+    } else if systemd::is_controllable(&host.host).unwrap_or(false)
+        && let Ok(processes) = host.processes("kubelet")
+    {
         // A cluster inside a container, as with kind, has kubelets too.
         let own = processes.iter().filter(|it| it.container.is_none());
         found.registration = Registration::Missing(own.map(|it| (it.pid, it.started)).collect());

@@ -59,8 +59,8 @@ pub(super) fn notes(kubelets: &[ObservedKubelet]) -> Vec<String> {
     });
     let unknown = names(|it| *it == Registration::Unknown).map(|names| {
         format!(
-            "The snapshot has no Node named {names}, and etcdha can't run programs there. After \
-             the restore, run on each such host: systemctl restart kubelet"
+            "The snapshot has no Node named {names}, and etcdha can't use systemd there. After \
+             the restore, restart the kubelet on each such host, for example with: systemctl restart kubelet"
         )
     });
     missing.into_iter().chain(unknown).collect()
