@@ -87,7 +87,11 @@ fn a_single_master_gets_its_files_from_the_backup_and_loses_no_write() {
     {
         m1.write(path, "").unwrap();
     }
-    doctor_advises(masters, "restore BACKUP --identity FILE --files-only");
+    doctor_advises(
+        masters,
+        "node repair --set-aside m1, then: etcdha restore BACKUP --identity FILE --files-only",
+    );
+    // Files that are merely empty come back without the first command, too.
     restore(masters, &plain);
     assert!(contents() == sound, "the files are not as they were");
 
