@@ -11,6 +11,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use anyhow::Result;
 
 use crate::exec::ip_batch;
+use crate::registry::namespaces;
 
 /// The bridge's name within its namespace.
 const BRIDGE: &str = "br0";
@@ -169,6 +170,19 @@ impl Names {
             Some(&self.switch()),
             &[format!("link set {} {state}", self.port(index))],
         )
+    }
+
+    /// Ends the neighbours' searches for a host that is back. A search whose last ARP request went
+    /// unanswered fails every connection for another second, and a host here boots faster than that.
+    /// The permanent entries of [`Names::blackhole`] stay.
+    pub(crate) fn forget_absence(self, index: u8) -> Result<()> {
+        let flush = |address| format!("neigh flush to {address} nud incomplete");
+        let lines = self.neighbours(index).map(flush);
+        for netns in namespaces().iter().filter(|it| self.owns_netns(it)) {
+            // This fails for a host that is just getting a new namespace, which has no entries.
+            let _ = ip_batch(Some(netns), &lines);
+        }
+        ip_batch(None, &lines)
     }
 
     /// Makes a host drop everything it sends to another: the neighbour entry gets a hardware

@@ -235,7 +235,7 @@ fn links() -> Result<Vec<String>> {
         .collect())
 }
 
-fn namespaces() -> Vec<String> {
+pub(crate) fn namespaces() -> Vec<String> {
     let Ok(entries) = fs::read_dir(NAMESPACES) else {
         return Vec::new();
     };

@@ -74,3 +74,20 @@ fn a_later_bed_boots_from_the_saved_disks_without_what_an_earlier_one_has_writte
     }
     assert_eq!(setups.get(), slots.len());
 }
+
+#[test]
+fn a_host_that_has_booted_is_reached_by_a_neighbour_that_was_still_looking_for_it() {
+    let hosts = ["h1", "h2"].map(HostConfig::workstation).into_iter();
+    let bed = Bed::new(hosts.fold(BedConfig::new(PROGRAM), BedConfig::host)).unwrap();
+    let (h1, h2) = (bed.host("h1"), bed.host("h2"));
+    // Linux waits a second after its last ARP request. Here that time outlasts any boot.
+    let setting = "net.ipv4.neigh.eth0.retrans_time_ms=600000";
+    h2.check(&["sysctl", "--write", setting]).unwrap();
+    let script = format!("exec 3<>/dev/tcp/{}/22", h1.address());
+    let connects = || h2.check(&["timeout", "5", "bash", "-c", &script]).is_ok();
+
+    h1.power_off().unwrap();
+    assert!(!connects());
+    h1.power_on().unwrap();
+    assert!(connects());
+}

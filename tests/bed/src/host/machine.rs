@@ -162,6 +162,7 @@ impl Host {
             agent.restart(self, init)?;
         }
         drop(state);
+        self.names.forget_absence(self.index)?;
         self.restart_sshd()
     }
 
