@@ -129,7 +129,7 @@ fn failure(failure: Failure) -> CliError {
                 Target::Node(name) if !is_explained => shown.on_host(name.as_str()),
                 _ => shown,
             };
-            let again = "after that, run the command again";
+            let again = "when the cause is gone, run the command again";
             let shown = if undone.is_empty() {
                 shown
             } else {
