@@ -30,6 +30,8 @@ pub struct HostFiles {
     pub files: BTreeMap<PathBuf, FileFacts>,
     /// The ID and the start time of each process of the kubelet and the control plane, by program.
     pub processes: BTreeMap<String, Vec<(u32, u64)>>,
+    /// True if etcdha can't have systemd restart a service there.
+    pub lacks_systemd: bool,
 }
 
 /// What is at one path. The contents are left out, because they may be a key.

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::program;
 use etcdha_host::stat::{self, FileKind, FileStat};
+use etcdha_host::{program, systemd};
 use etcdha_inventory::host_files::{FileFacts, HostFiles, Presence};
 use etcdha_manifest::kubeadm::component::Component;
 
@@ -33,6 +33,7 @@ pub(crate) fn examine_with_processes(
     paths: &BTreeSet<PathBuf>,
 ) -> Result<HostFiles, FileError> {
     let mut found = examine(node, paths)?;
+    found.lacks_systemd = !systemd::is_controllable(&node.host)?;
     for program in ["kubelet", "etcd"]
         .into_iter()
         .chain(Component::ALL.map(Component::name))

@@ -150,8 +150,14 @@ impl<'a> Disk<'a> {
         }))
     }
 
-    pub(super) fn restart_kubelet(&self) -> Result<Action, Refusal> {
+    /// Returns `None` without systemd, where the step could never succeed. A kubelet that runs also
+    /// starts the pods without a restart, only later.
+    pub(super) fn restart_kubelet(&self) -> Result<Option<Action>, Refusal> {
+        if self.files.lacks_systemd {
+            return Ok(None);
+        }
         self.restart("kubelet", Starter::Unit("kubelet".to_owned()), true)
+            .map(Some)
     }
 }
 

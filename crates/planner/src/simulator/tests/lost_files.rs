@@ -432,6 +432,10 @@ impl World {
                     .1 = Program::Stopped;
                 Vec::new()
             }
+            Action::RestartProgram(_) => {
+                assert!(!self.disk(index).lacks_systemd, "systemctl does not exist");
+                Vec::new()
+            }
             _ => Vec::new(),
         };
         assert!(
@@ -544,4 +548,16 @@ fn external_members_get_their_files_back_wherever_the_repair_is_killed() {
         Loss::Emptied("/etc/kubernetes/pki/etcd/server.key"),
     ];
     interrupt_everywhere(Topology::External, &losses);
+}
+
+#[test]
+fn hosts_without_systemd_get_their_files_back_too() {
+    for topology in [Topology::Stacked, Topology::External] {
+        let mut world = World::new(topology, Loss::Deleted(PKI), 3, true);
+        for host in &mut world.simulator.inventory.hosts {
+            host.files.known_mut().unwrap().lacks_systemd = true;
+        }
+        assert!(world.repair(&|_| {}).unwrap() > 0);
+        world.check_end();
+    }
 }

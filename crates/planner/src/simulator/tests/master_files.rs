@@ -161,6 +161,7 @@ pub(super) fn examined(disk: &HostFiles, paths: &BTreeSet<PathBuf>) -> HostFiles
         processes: programs
             .map(|program| (program.to_owned(), Vec::new()))
             .collect(),
+        lacks_systemd: disk.lacks_systemd,
     }
 }
 

@@ -62,8 +62,8 @@ fn restarts(master: &Master, inventory: &Inventory) -> Result<Vec<Step>, Refusal
         };
         actions.push(disk.restart(program, Starter::Manifest(path), true)?);
     }
-    let first = (!actions.is_empty()).then(|| kubelet.clone());
-    let actions = first.into_iter().chain(actions).chain([kubelet]);
+    let first = kubelet.clone().filter(|_| !actions.is_empty());
+    let actions = first.into_iter().chain(actions).chain(kubelet);
     Ok(actions.map(|it| Step::new(name, it)).collect())
 }
 

@@ -168,7 +168,7 @@ impl MemberRepair {
             Starter::Unit(unit.clone())
         } else {
             // Somebody may have stopped the kubelet.
-            actions.push(disk.restart_kubelet()?);
+            actions.extend(disk.restart_kubelet()?);
             Starter::Manifest(self.setup.path.clone())
         };
         actions.push(Action::RestartProgram(RestartProgram {
