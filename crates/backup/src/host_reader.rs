@@ -8,7 +8,8 @@ use etcdha_formats::snapshot::saved_files::SavedFiles;
 use etcdha_inventory::EtcdSetup;
 use etcdha_model::etcd::{MemberInfo, MemberView};
 
-/// The beginning of each name in [`files_in_use`] that stands for the contents of a file.
+/// The beginning of each name in [`HostReader::files_in_use`] that stands for the contents of a
+/// file.
 pub const FILE_PREFIX: &str = "file ";
 
 /// Reads hosts. Each method may block.

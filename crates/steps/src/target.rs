@@ -19,7 +19,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// Its name in plans and receipts, and among the nodes of a [`crate::Context`].
+    /// Its name in plans and receipts, and among the nodes that the engine knows.
     pub fn name(&self) -> &str {
         match self {
             Self::Node(name) => name,

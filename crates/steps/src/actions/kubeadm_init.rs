@@ -33,7 +33,7 @@ pub struct InitFiles {
     pub config: String,
     /// The first member of a stacked etcd.
     pub etcd: Option<FirstMember>,
-    /// The files to put into [`KubeadmJoin::PATCHES`], by name. They may hold credentials.
+    /// The files to put into [`crate::KubeadmJoin::PATCHES`], by name. They may hold credentials.
     pub patches: Vec<(String, String)>,
 }
 

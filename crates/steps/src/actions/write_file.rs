@@ -18,8 +18,8 @@ pub struct WriteFile {
     pub path: PathBuf,
     /// Permission bits.
     pub mode: u32,
-    /// The whole text, which is written as [`file_bytes`]. In a step from a receipt it may be a
-    /// digest: see [`is_recorded_as`].
+    /// The whole text, which is written as [`etcdha_model::file_bytes`]. In a step from a receipt
+    /// it may be a digest: see [`etcdha_model::is_recorded_as`].
     #[serde(serialize_with = "etcdha_model::serialize_recorded")]
     pub contents: String,
     /// What must be there now.
