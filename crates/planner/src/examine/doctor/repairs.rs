@@ -5,6 +5,7 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::is_node;
+use etcdha_pki::check::Rule;
 
 use super::Examination;
 use crate::damage::TriedNode;
@@ -29,7 +30,9 @@ impl Repair<'_> {
 }
 
 fn may_be_passing(cause: &Finding) -> bool {
-    matches!(cause.id.nature(), Nature::Failure | Nature::Symptom)
+    // An apiserver takes up to a minute to load a certificate whose file was gone for a while.
+    cause.id == FindingId::CertificateRule(Rule::ServedDiffers)
+        || matches!(cause.id.nature(), Nature::Failure | Nature::Symptom)
 }
 
 impl Examination {

@@ -44,6 +44,22 @@ fn an_ignored_finding_is_counted_and_no_longer_decides_the_verdict() {
     assert_eq!(found.verdict(), "nothing urgent, 1 notice, 1 ignored");
 }
 
+#[test]
+fn a_repair_waits_for_a_server_to_load_its_new_certificate() {
+    use etcdha_pki::check::Rule::{KeyMismatch, ServedDiffers};
+
+    let is_awaited = |rule| {
+        let finding = Finding::new(FindingId::CertificateRule(rule), "something");
+        let found = Examination {
+            findings: vec![finding.with_danger(crate::findings::Danger::Warning)],
+            ..Examination::default()
+        };
+        found.may_be_settling()
+    };
+    assert!(is_awaited(ServedDiffers));
+    assert!(!is_awaited(KeyMismatch));
+}
+
 /// Does what a fix asks the operator to do before its command.
 fn prepare(inventory: &mut Inventory, command: &Command) {
     match &command.request {
