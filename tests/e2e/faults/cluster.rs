@@ -236,9 +236,11 @@ fn one_master() -> Masters {
         &format!("snapshot save backups/ --recipient {recipient}"),
     );
     let file = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
+    // A snapshot that is due during a fault would fail, and `doctor` would warn of it from then on.
+    let at = (jiff::Timestamp::now() + jiff::SignedDuration::from_hours(12)).strftime("%H:%M");
     let backup = format!(
         "backup:\n  location: /var/backups/etcd\n  keep: {{last: 2}}\n  continuous: true\n  \
-         recipients: [{recipient}]\n"
+         every: 24h\n  at: '{at}'\n  recipients: [{recipient}]\n"
     );
     masters
         .operator()

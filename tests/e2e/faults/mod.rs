@@ -131,8 +131,13 @@ fn a_healthy_cluster_gets_no_warning_in_50_runs() {
 }
 
 #[test]
-fn each_damaged_file_of_a_single_master_and_its_worker_is_named() {
-    diagnose_all_files(Shape::OneMaster, &["m1", "w1"]);
+fn each_damaged_file_of_a_single_master_is_named() {
+    diagnose_all_files(Shape::OneMaster, &["m1"]);
+}
+
+#[test]
+fn each_damaged_file_of_a_worker_is_named() {
+    diagnose_all_files(Shape::OneMaster, &["w1"]);
 }
 
 #[test]
