@@ -166,6 +166,11 @@ fn keep_inventory(cluster: &Cluster, case: &Case) {
 /// the inner result says what it has said instead.
 pub(super) fn diagnose(cluster: &Cluster, case: &Case, next: Option<&Case>) -> Result<Result<()>> {
     cluster.set_repaired(false);
+    let etcd = || {
+        case.loses_data
+            .then(|| cluster.ask(&case.host, "pgrep -x etcd"))
+    };
+    let etcd_before = etcd();
     case.break_gently.as_ref().unwrap()(cluster);
     let (named, discovered) = thread::scope(|scope| {
         let named = scope.spawn(|| is_named_first(cluster, &[case]));
@@ -176,6 +181,11 @@ pub(super) fn diagnose(cluster: &Cluster, case: &Case, next: Option<&Case>) -> R
         keep_inventory(cluster, case);
     }
     case.undo.as_ref().unwrap()(cluster);
+    // etcd exits if its periodic cleanup finds a directory missing. Its successor has other files open
+    // than those that were put back, so this cluster is of no further use.
+    if etcd() != etcd_before {
+        return discovered.map(|()| named);
+    }
     // Another way to damage the same file needs no sound cluster in between.
     let is_last_of_file = next.is_none_or(|next| next.names != case.names);
     if case.disturbs && is_last_of_file {
@@ -189,7 +199,12 @@ pub(super) fn diagnose(cluster: &Cluster, case: &Case, next: Option<&Case>) -> R
 pub(super) fn are_harmless(cluster: &Cluster, cases: &[&Case]) -> Result<()> {
     cluster.set_repaired(false);
     for case in cases {
-        case.break_gently.as_ref().unwrap()(cluster);
+        if case.loses_data {
+            // Otherwise etcd would go on writing to the original, and boot from an outdated copy.
+            (case.break_it)(cluster);
+        } else {
+            case.break_gently.as_ref().unwrap()(cluster);
+        }
     }
     let result = cluster.hosts.works_across_a_reboot_within(NOTICE_TIME);
     // A member that has gone on with its damaged data would lose writes with the former file.
