@@ -51,7 +51,7 @@ fn a_repair_waits_for_a_server_to_load_its_new_certificate() {
     let is_awaited = |rule| {
         let finding = Finding::new(FindingId::CertificateRule(rule), "something");
         let found = Examination {
-            findings: vec![finding.with_danger(crate::findings::Danger::Warning)],
+            findings: vec![finding.with_danger(Danger::Warning)],
             ..Examination::default()
         };
         found.may_be_settling()
