@@ -139,6 +139,15 @@ pub(super) fn is_back(masters: &Masters, before: &Before, nodes: &[&str]) {
     masters.run_expecting(0, &["status"]);
 }
 
+/// The first `apply` of a cluster records which flags `discover` has declared. It changes no host.
+fn only_the_record_of_settings_is_due(masters: &Masters) {
+    let plan = masters.run_expecting(0, &["apply", "--dry-run"]).stdout;
+    let table = plan.lines().skip_while(|line| !line.starts_with("PHASE"));
+    let phases = Vec::from_iter(table.skip(1).take_while(|line| !line.is_empty()));
+    let one_step_on_no_host = "apply the control plane's settings  1      -";
+    assert_eq!(phases, [one_step_on_no_host], "{plan}");
+}
+
 #[test]
 fn a_single_master_comes_back_on_its_host_and_then_as_three_others() {
     let (masters, before) = &stock(&["m1", "m2", "m3", "m4", "w1"]);
@@ -175,6 +184,8 @@ fn a_single_master_comes_back_on_its_host_and_then_as_three_others() {
         );
         assert!(host.path(ENCRYPTION).exists(), "{name}");
     }
+    only_the_record_of_settings_is_due(masters);
+    masters.run_expecting(0, &["apply", "--yes"]);
     let applied = json(&masters.run_expecting(0, &["apply", "-o", "json"]).stdout);
     assert_eq!(applied["result"], "unchanged", "{applied}");
     assert_eq!(
