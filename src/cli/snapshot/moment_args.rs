@@ -3,14 +3,15 @@
 use clap::Args;
 use etcdha_formats::snapshot::segments::{At, KeySelector};
 use jiff::Zoned;
+use jiff::tz::TimeZone;
 
 /// Which moment of the backups a command uses.
 #[derive(Args, Clone, Debug, Default)]
 #[group(id = "moment", multiple = false)]
 #[command(next_help_heading = "Moment")]
 pub(in crate::cli) struct MomentArgs {
-    /// The moment to use: latest, a revision, or a time, such as '2026-02-03 14:05 UTC' or '10
-    /// minutes ago'. A time without a zone is this machine's
+    /// The moment to use: latest, a revision, or a time, such as 14:05:30, '10 minutes ago', or
+    /// one that is copied from date or a log. A time without a zone is this machine's
     // ETCDHA_AT is the time of day of a schedule.
     #[arg(long, value_name = "MOMENT", env = "ETCDHA_AT_MOMENT", value_parser = TypedMoment::parse)]
     pub(in crate::cli) at: Option<TypedMoment>,
@@ -46,7 +47,7 @@ pub(in crate::cli) struct TypedMoment {
 impl TypedMoment {
     fn parse(text: &str) -> Result<Self, &'static str> {
         Ok(Self {
-            at: At::parse_typed(text, &Zoned::now())?,
+            at: At::parse_typed(text, &Zoned::now(), &|name| TimeZone::get(name).ok())?,
             is_relative: text.trim().parse::<At>().is_err(),
         })
     }

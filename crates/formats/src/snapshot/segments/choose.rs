@@ -39,12 +39,14 @@ impl At {
     /// without one is meant.
     ///
     /// # Errors
-    /// The text is no moment.
-    pub fn parse_typed(text: &str, now: &Zoned) -> Result<Self, &'static str> {
-        let exact = text.trim().parse().ok();
-        exact.or_else(|| typed_time::parse(text, now).map(Self::Time)).ok_or(
-            "expected latest, a revision, or a time, such as '2026-02-03 14:05 UTC' or '10 minutes ago'",
-        )
+    /// The text is no moment, or can mean several.
+    pub fn parse_typed(
+        text: &str,
+        now: &Zoned,
+        find_zone: typed_time::FindZone<'_>,
+    ) -> Result<Self, &'static str> {
+        let typed = |_| typed_time::parse(text, now, find_zone).map(Self::Time);
+        text.trim().parse().or_else(typed)
     }
 }
 
