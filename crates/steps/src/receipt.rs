@@ -8,10 +8,15 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use etcdha_model::{ClusterSpec, NodeName, current_name, stored_name};
-use jiff::Timestamp;
+use jiff::fmt::strtime;
+use jiff::tz::Offset;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{Action, DependsOn, Outcome, Plan, Reversibility, Step};
+
+/// How the name of a receipt begins.
+const TIME_IN_NAME: &str = "%Y-%m-%dT%H-%M-%S%.3fZ";
 
 /// A receipt on disk.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,8 +28,11 @@ pub struct Receipt {
     pub kind: String,
     /// The version of etcdha that wrote it.
     pub etcdha: String,
-    /// When the plan was started.
+    /// When the plan was started, by the clock of its machine.
     pub started_at: Timestamp,
+    /// The time in its name, if `started_at` would have sorted it before an earlier run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ordered_at: Option<Timestamp>,
     /// What was asked for; absent in receipts of 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<Request>,
@@ -227,6 +235,7 @@ impl Receipt {
             kind: "Receipt".into(),
             etcdha: env!("CARGO_PKG_VERSION").into(),
             started_at: now,
+            ordered_at: None,
             arguments,
             includes_variables: true,
             directory,
@@ -244,9 +253,27 @@ impl Receipt {
         }
     }
 
-    /// The file name: sorts by time and says what was done.
+    /// Makes its name sort after those of the receipts that exist, whatever any clock says.
+    ///
+    /// This is a hybrid logical clock: the name has the real time, unless an earlier name has a later
+    /// one. Unlike a counter, it keeps the receipts of all releases in one order.
+    pub fn order_after<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
+        let next = names.into_iter().filter_map(|name| {
+            let (time, _) = strtime::BrokenDownTime::parse_prefix(TIME_IN_NAME, name).ok()?;
+            let time = Offset::UTC.to_timestamp(time.to_datetime().ok()?).ok()?;
+            time.checked_add(SignedDuration::from_millis(1)).ok()
+        });
+        self.ordered_at = next.max().filter(|next| *next > self.started_at);
+    }
+
+    /// The time by which it sorts.
+    pub fn logical_time(&self) -> Timestamp {
+        self.ordered_at.unwrap_or(self.started_at)
+    }
+
+    /// The file name: sorts in the order of the runs, and says what was done.
     pub fn file_name(&self) -> String {
-        let time = self.started_at.strftime("%Y-%m-%dT%H-%M-%S%.3fZ");
+        let time = self.logical_time().strftime(TIME_IN_NAME);
         let words = self.plan.command.split_whitespace();
         let words: Vec<_> = words.map(|word| word.trim_start_matches('-')).collect();
         format!("{time}-{}.json", words.join("-"))

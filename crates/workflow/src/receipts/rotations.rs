@@ -27,7 +27,7 @@ pub fn retired_keys_warning(
         .map(|found| found.receipt);
     let mut own = all.filter(|receipt| !is_for_other_cluster(receipt, Some(&cluster)));
     let rotation =
-        own.rfind(|receipt| receipt.started_at >= saved_at && has_retired_keys(receipt))?;
+        own.rfind(|receipt| receipt.logical_time() >= saved_at && has_retired_keys(receipt))?;
     let again = CertificateRequest::RotateKeys(KeysRequest {
         keys: KeyChoice::All,
         options: RotateOptions::default(),

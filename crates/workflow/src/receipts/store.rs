@@ -83,6 +83,15 @@ pub fn on_hosts(hosts: &Hosts) -> Vec<(HostPath, Digests)> {
     found
 }
 
+/// Returns the names of the receipts in `directory` and on the connected hosts. A directory that
+/// can't be listed is skipped here, as it is by those who read receipts.
+pub(crate) fn names(hosts: &Hosts, directory: &Path) -> Vec<String> {
+    let connected = hosts.connected().into_iter();
+    let remote = connected.map(|host| receipts_on(&Host::Ssh(host)));
+    let listed = parallel_map(remote.chain([directory.into()]), files::list);
+    listed.into_iter().flatten().flatten().collect()
+}
+
 /// Fetches the receipts of runs from other machines into `directory`, from the copies that the
 /// hosts keep: the `newest` ones of each host. Returns the files that were written.
 ///

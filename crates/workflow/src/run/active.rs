@@ -45,6 +45,9 @@ impl Run {
         let directory = std::env::current_dir().unwrap_or_default();
         let arguments = self.invocation.arguments.clone();
         let mut receipt = Receipt::new(plan, arguments, directory, Timestamp::now());
+        // With the locks held, no other run of this cluster can add a receipt.
+        let earlier = store::names(&self.hosts(), &self.receipts());
+        receipt.order_after(earlier.iter().map(String::as_str));
         receipt.machine = Some(machine::name()).filter(|name| !name.is_empty());
         receipt.request = Some(Request {
             targets: targets.unwrap_or_else(|| self.named_members()),

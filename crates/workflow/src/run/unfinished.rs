@@ -245,6 +245,26 @@ mod tests {
     }
 
     #[test]
+    fn the_order_of_runs_does_not_depend_on_their_clocks() {
+        for clocks in [[9000, 100, 101], [100, 9000, 50], [70, 70, 70], [1, 2, 3]] {
+            let mut runs: Vec<Receipt> = Vec::new();
+            for second in clocks {
+                let mut killed = receipt(second, "m1", StepState::Started, None);
+                let names = Vec::from_iter(runs.iter().map(Receipt::file_name));
+                killed.order_after(names.iter().map(String::as_str));
+                assert!(names.iter().all(|name| *name < killed.file_name()));
+                assert_eq!(found(&runs, &[killed.clone()]), Some(second), "{clocks:?}");
+                (killed.steps[0].state, killed.result) = (StepState::Done, Some(RunResult::Done));
+                runs.push(killed);
+                assert_eq!(found(&[], &runs), None, "{clocks:?}");
+            }
+            // With right clocks, the names are those that earlier releases compute.
+            let is_unchanged = runs.iter().all(|it| it.ordered_at.is_none());
+            assert_eq!(is_unchanged, clocks == [1, 2, 3]);
+        }
+    }
+
+    #[test]
     fn a_host_that_missed_the_end_of_a_run_does_not_reopen_it() {
         let mut outdated = [receipt(1, "m1", StepState::Started, None)];
         let mut ended = [receipt(1, "m1", StepState::Done, Some(RunResult::Done))];
