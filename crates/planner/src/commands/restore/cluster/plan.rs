@@ -203,6 +203,25 @@ impl Builder<'_> {
             })
     }
 
+    fn member_stops(&self) -> Vec<Step> {
+        let mut stops = Vec::new();
+        for (member, stage) in self.members() {
+            let before = stage.swap.data_dir.before.as_path();
+            let stop = match (&member.supervisor, pod(member)) {
+                (_, Some(pod)) => stop_pod(&pod.path, pod.mode, &pod.text, Some(before)),
+                (
+                    Some(MemberSupervisor::Service {
+                        unit, is_managed, ..
+                    }),
+                    _,
+                ) => set_service(unit, *is_managed, false),
+                _ => continue,
+            };
+            stops.push(Step::new(&member.name, stop));
+        }
+        stops
+    }
+
     /// Plans the whole restore.
     fn all(&self) -> Result<Vec<Step>, Refusal> {
         let mut steps = Vec::new();
@@ -224,20 +243,11 @@ impl Builder<'_> {
                 self.wait_stopped(targets, Vec::new()),
             ));
         }
-        for (member, stage) in self.members() {
-            let before = stage.swap.data_dir.before.as_path();
-            let stop = match (&member.supervisor, pod(member)) {
-                (_, Some(pod)) => stop_pod(&pod.path, pod.mode, &pod.text, Some(before)),
-                (
-                    Some(MemberSupervisor::Service {
-                        unit, is_managed, ..
-                    }),
-                    _,
-                ) => set_service(unit, *is_managed, false),
-                _ => continue,
-            };
-            steps.push(Step::new(&member.name, stop).independent());
-        }
+        // The first stop runs alone, so all of them wait until every host has its new data. Without
+        // Kubernetes, no other step comes between.
+        let mut stops = self.member_stops().into_iter();
+        steps.extend(stops.next());
+        steps.extend(stops.map(Step::independent));
         let swaps = self.members();
         let swaps = swaps.map(|(member, stage)| (member.name.clone(), stage.swap.clone()));
         steps.push(Step::new(

@@ -16,7 +16,8 @@ use etcdha_inventory::supervisor::{EtcdPod, EtcdUnit, FoundEtcd, MemberSuperviso
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId, Refusal, Revision};
 use etcdha_steps::{
-    Action, ApiserverTarget, CredentialFiles, OwnerIds, RestoreMark, Reversibility, StartPod,
+    Action, ApiserverTarget, CredentialFiles, DependsOn, OwnerIds, RestoreMark, Reversibility,
+    StartPod, Step,
 };
 
 use super::*;
@@ -275,6 +276,55 @@ fn everything_that_can_fail_comes_before_the_first_stop() {
     }
     assert_eq!(planned.cluster.first_revision, 1_000_005_000);
     assert_eq!(planned.cluster.hash_kv, 77);
+}
+
+/// Whether the engine starts a step only after an earlier one has ended.
+fn waits_for(steps: &[Step], later: usize, earlier: usize) -> bool {
+    let runs_alone = |step: &Step| step.depends_on == DependsOn::Everything;
+    earlier < later
+        && (steps[earlier].on == steps[later].on || steps[earlier..=later].iter().any(runs_alone))
+}
+
+#[test]
+fn in_no_kind_of_cluster_does_anything_stop_before_every_host_has_its_new_data() {
+    let request = request();
+    for (kinds, apiservers) in (0..27).flat_map(|kinds| [0, 1, 3].map(|count| (kinds, count))) {
+        let mut observed = observed(&request);
+        observed.apiservers.truncate(apiservers);
+        for (member, divisor) in observed.members.iter_mut().zip([1, 3, 9]) {
+            let kind = kinds / divisor % 3;
+            let unit = EtcdUnit {
+                peer_urls: plan::pod(member).unwrap().peer_urls.clone(),
+                ..EtcdUnit::default()
+            };
+            if kind > 0 {
+                member.supervisor = Some(MemberSupervisor::Service {
+                    unit: "etcd".into(),
+                    is_managed: kind == 1,
+                    found: Some(Box::new(unit)),
+                });
+            }
+        }
+        let steps = plan(&request, &observed).unwrap().plan.steps;
+        let (mut stages, mut stops) = (Vec::new(), Vec::new());
+        for (index, step) in steps.iter().enumerate() {
+            match &step.action {
+                Action::StageData(_) => stages.push(index),
+                Action::StopPod(_) | Action::StopService(_) => stops.push(index),
+                Action::SetService(service) if !service.runs => stops.push(index),
+                _ => {}
+            }
+        }
+        assert_eq!((stages.len(), stops.len()), (3, 3 + apiservers));
+        for stop in stops {
+            let waits = stages.iter().all(|stage| waits_for(&steps, stop, *stage));
+            assert!(waits, "kinds {kinds}, {apiservers} apiservers, step {stop}");
+        }
+        assert!(
+            !waits_for(&steps, stages[2], stages[0]),
+            "it copies in turn"
+        );
+    }
 }
 
 #[test]
