@@ -174,7 +174,7 @@ fn a_single_master_comes_back_on_its_host_and_then_as_three_others() {
     assert!(handed_out > first["firstRevision"].as_i64().unwrap());
     m1.power_off().unwrap();
     let second = restore(masters, &elsewhere);
-    assert!(second["firstRevision"].as_i64().unwrap() > handed_out + 1_000_000);
+    assert!(second["firstRevision"].as_i64().unwrap() > handed_out + 50_000);
     is_back(masters, before, &["m2", "m3", "m4", "w1"]);
     for name in ["m2", "m3", "m4"] {
         let host = masters.host(name);

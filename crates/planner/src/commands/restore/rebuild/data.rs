@@ -26,13 +26,26 @@ const MIN_BUMP: i64 = 1_000_000_000;
 /// The moment from which the first revision is counted: the beginning of 2020.
 const EPOCH: Timestamp = Timestamp::constant(1_577_836_800, 0);
 
+/// Lua writes numbers with 14 digits, so its clients would round this revision and all later ones.
+const FIRST_WITH_15_DIGITS: i64 = 100_000_000_000_000;
+
+/// This allows for 50,000 writes a second on average, and keeps to 14 digits until 2077.
+const MICROSECONDS_PER_REVISION: i64 = 20;
+
 /// Returns the revision at which a rebuilt cluster begins.
 ///
 /// The record of an earlier restore is lost with the masters, so the clock takes its place: the
-/// revision counts microseconds. No cluster writes a million times a second, and so a later rebuild
-/// always begins beyond every revision that an earlier one has handed out.
+/// revision counts time faster than a cluster writes, and so a later rebuild begins beyond every
+/// revision that an earlier one has handed out.
 fn first_revision(snapshot_revision: i64, now: Timestamp) -> i64 {
-    let by_clock = now.as_microsecond().saturating_sub(EPOCH.as_microsecond());
+    let microseconds = now.as_microsecond().saturating_sub(EPOCH.as_microsecond());
+    let by_clock = if snapshot_revision >= FIRST_WITH_15_DIGITS {
+        // Release 0.4.0 has rebuilt this cluster, and only its faster count can overtake the data.
+        microseconds
+    } else {
+        // A clock that is decades fast must leave room for the writes to come.
+        (microseconds / MICROSECONDS_PER_REVISION).min(FIRST_WITH_15_DIGITS / 10 * 9)
+    };
     by_clock.max(snapshot_revision.saturating_add(MIN_BUMP))
 }
 
@@ -269,11 +282,23 @@ mod tests {
     fn a_second_rebuild_from_one_backup_repeats_no_revision() {
         let now: Timestamp = "2026-02-03T04:05:06Z".parse().unwrap();
         let first = first_revision(500, now);
-        // This is far more than etcd can write in a minute.
-        let handed_out = first + 60 * 100_000;
+        // This is more than a very busy etcd writes in a minute.
+        let handed_out = first + 60 * 40_000;
         assert!(first_revision(500, now + SignedDuration::from_mins(1)) > handed_out);
         // Tools that read numbers as floating-point values still get it exactly.
         assert!(first < 1 << 53);
         assert_eq!(first_revision(first, now), first + MIN_BUMP);
+    }
+
+    #[test]
+    fn a_rebuilt_revision_has_at_most_14_digits_unless_the_data_has_more() {
+        let at = |year: i32| format!("{year}-02-03T04:05:06Z").parse().unwrap();
+        for year in [2026, 2050, 2099, 9000] {
+            let first = first_revision(500, at(year));
+            assert!((first + 1000 * MIN_BUMP).to_string().len() <= 14, "{year}");
+        }
+        let of_earlier_release = 221_260_983_147_611;
+        let [first, second] = [2028, 2029].map(|year| first_revision(of_earlier_release, at(year)));
+        assert!(of_earlier_release < first && first < second);
     }
 }
