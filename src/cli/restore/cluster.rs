@@ -11,7 +11,7 @@ use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
 use etcdha_planner::commands::restore::choice::ensure_same_moment;
 use etcdha_planner::commands::restore::cluster::{
-    self as planner, DEFAULT_BUMP, PlannedRestore, bump_after_earlier_restores, unknown_left_out,
+    self as planner, PlannedRestore, bump_after_earlier_restores, unknown_left_out,
 };
 use etcdha_steps::{Action, Request};
 use etcdha_workflow::collect::restoring::{ClusterRestoreRequest, observe, observe_snapshot};
@@ -314,7 +314,7 @@ fn request(
         backup: source.details(is_newest),
         from_other_cluster: args.from_other_cluster,
         without: args.without.clone(),
-        bump: args.bump_revision.unwrap_or(DEFAULT_BUMP),
+        bump: args.bump()?,
         skip_hash_check: args.skip_hash_check,
         allow_newer: args.allow_newer,
         replace_running: args.replace_running,

@@ -43,6 +43,7 @@ pub(in crate::cli) fn restore_cluster(
     output: &Output,
 ) -> Outcome {
     let common = &args.common;
+    common.ensure_bump()?;
     let own = cluster_source::read(session)?;
     if let Some(own) = &own {
         ensure_members_remain(&own.checked.spec, &common.without)?;

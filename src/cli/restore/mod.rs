@@ -17,6 +17,7 @@ use clap::{Arg, Args};
 use etcdha_engine::Context;
 use etcdha_inventory::restoring::MemberTarget;
 use etcdha_model::{EtcdVersion, NodeName, PeerUrl, SnapshotLocation};
+use etcdha_planner::commands::restore::cluster::DEFAULT_BUMP;
 use etcdha_planner::commands::restore::member::{plan, restore_step};
 use etcdha_workflow::snapshot::restore::{ObserveError, RestoreRequest, is_done, observe};
 
@@ -43,20 +44,20 @@ use crate::cli::snapshot::store_args::read_location_parser;
 ///
 /// To restore a whole cluster, use `etcdha restore` instead.
 ///
-/// The whole file is checked first. A directory that contains anything is never touched. Keys with
-/// all revisions, leases, users and roles are kept; members and alarms of the old cluster are
-/// dropped.
+/// The whole file is checked first. A directory that contains anything is never touched. Keys,
+/// leases, users and roles are kept; members and alarms of the old cluster are dropped. The revision
+/// increases, so that no client misses a change.
 ///
 /// Never restore a single member of a running cluster: a restore creates a new cluster. Restore
 /// every member from the same file, with the same flags except --name. Members restored from
 /// different files reject each other, because the cluster token depends on the file. If you restore
-/// some members with other tools, give all of them the same --initial-cluster-token.
+/// some members with other tools, give all of them the same --initial-cluster-token, and
+/// --bump-revision 1000000000 --mark-compacted.
 ///
 /// Names, peer URLs and directories come from the cluster file where there is one.
 ///
 /// Examples:
 ///   $ etcdha snapshot restore etcd.db --name m1
-///   $ etcdha snapshot restore etcd.db --name m1 --bump-revision 1000000000 --mark-compacted
 ///   $ etcdha snapshot restore etcd.db --name m1 --initial-cluster m1=https://10.0.0.11:2380 \
 ///       --data-dir /var/lib/etcd
 ///
@@ -147,19 +148,12 @@ struct CommonArgs {
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     kubeconfig: Option<PathBuf>,
 
-    /// Increase the revision, so that no revision is used twice [default for a whole cluster:
-    /// 1000000000]
-    #[arg(
-        long,
-        value_name = "N",
-        value_parser = clap::value_parser!(u64).range(1..),
-        requires = "mark_compacted",
-        help_heading = "Behaviour"
-    )]
+    /// Increase the revision by N and mark all earlier ones as compacted, so that watches fail and
+    /// clients list again. For a single member, 0 keeps the revision [default: 1000000000]
+    #[arg(long, value_name = "N", help_heading = "Behaviour")]
     bump_revision: Option<u64>,
 
-    /// Mark all earlier revisions as compacted, so that existing watches fail and clients list
-    /// again
+    /// Accepted as in etcdutl; --bump-revision implies it
     #[arg(long, requires = "bump_revision", help_heading = "Behaviour")]
     mark_compacted: bool,
 
@@ -202,6 +196,26 @@ struct CommonArgs {
     state: StateArgs,
     #[command(flatten)]
     etcd: EtcdArgs,
+}
+
+impl CommonArgs {
+    /// Returns the amount by which the revision increases.
+    fn bump(&self) -> Result<u64, CliError> {
+        if self.bump_revision == Some(0) && self.mark_compacted {
+            let what = "--mark-compacted needs a bump, and --bump-revision is 0";
+            return Err(CliError::usage(what).fix("leave one of them out"));
+        }
+        Ok(self.bump_revision.unwrap_or(DEFAULT_BUMP))
+    }
+
+    /// Fails for a whole cluster that is to keep its revision: its clients would miss changes.
+    fn ensure_bump(&self) -> Result<(), CliError> {
+        if self.bump()? == 0 {
+            let what = "--bump-revision: the restore of a cluster always increases the revision";
+            return Err(CliError::usage(what).found("0").expected("1 or more"));
+        }
+        Ok(())
+    }
 }
 
 /// Hides the flags that `snapshot restore` only takes together with `--cluster`.
@@ -264,6 +278,7 @@ pub(in crate::cli) struct RestoreClusterArgs {
 
 pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
     if args.cluster {
+        args.common.ensure_bump()?;
         return cluster::run_former_spelling(&args.common, session, output);
     }
     let mut request = args.request(session, output)?;

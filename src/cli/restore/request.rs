@@ -121,7 +121,8 @@ impl RestoreArgs {
             token: self.initial_cluster_token.clone(),
             data_dir,
             wal_dir,
-            bump: self.common.bump_revision,
+            // The default depends on nothing but the file, because every member needs the same.
+            bump: Some(self.common.bump()?).filter(|bump| *bump > 0),
             skip_hash_check: self.common.skip_hash_check,
             version: self.etcd_version.clone().or(version),
             allow_newer: self.common.allow_newer,

@@ -348,7 +348,7 @@ fn conflicting_flags_are_usage_errors() {
         "--data-dir x",
         "--without m9",
         "--without m1,m2,m3",
-        "--bump-revision 5",
+        "--bump-revision 0",
         "--wait 0s",
     ] {
         let args = format!("snapshot restore --cluster s.db --dry-run {more}");

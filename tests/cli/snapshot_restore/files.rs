@@ -3,6 +3,9 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::current_revision;
+
 use super::{THREE, data, names, sandbox};
 use crate::harness::expect;
 
@@ -165,6 +168,25 @@ fn members_restored_from_different_files_or_bumps_are_of_different_clusters() {
     );
     let bump = "snapshot restore s.db --name m3 --data-dir d4 --bump-revision 5 --mark-compacted";
     assert_ne!(cluster(bump), first);
+}
+
+#[test]
+fn the_revision_increases_by_default_and_alike_for_all_members() {
+    let sandbox = sandbox("etcd-3.5-nocompact.snapshot.db");
+    for (name, more, expected) in [
+        ("m1", "", 1_000_000_046),
+        ("m2", "", 1_000_000_046),
+        ("m3", "--bump-revision 5", 51),
+        ("m1", "--bump-revision 0", 46),
+    ] {
+        let dir = format!("{name}-{expected}");
+        let target = format!("--name {name} --initial-cluster {THREE} --data-dir {dir}");
+        let restore = format!("snapshot restore s.db {target} --yes {more}");
+        expect(0, sandbox.run(&restore));
+        let database = fs::File::open(sandbox.path().join(dir).join("member/snap/db")).unwrap();
+        let revision = current_revision(&Image::open(&database).unwrap()).unwrap();
+        assert_eq!(revision, expected, "{restore}");
+    }
 }
 
 #[test]

@@ -118,7 +118,6 @@ fn newer_snapshots_large_bumps_and_unknown_owners_are_refused() {
 fn flags_that_contradict_each_other_are_wrong_usage() {
     let sandbox = sandbox("etcd-3.5-auth.snapshot.db");
     for (more, word) in [
-        ("--bump-revision 5", "--mark-compacted"),
         ("--mark-compacted", "--bump-revision"),
         ("--bump-revision 0 --mark-compacted", "0"),
         ("--name m9 --initial-cluster m1=http://a:1", "no member m9"),

@@ -146,6 +146,8 @@ impl Fixture {
         let snapshot = snapshots.join("etcd-3.4-nocompact.snapshot.db");
         let flags = self.member_flags(member);
         let mut words = vec!["snapshot", "restore", snapshot.to_str().unwrap(), "--yes"];
+        // These tests count revisions from the snapshot's.
+        words.push("--bump-revision=0");
         words.extend(flags.iter().map(String::as_str));
         operator::run_expecting(self.dir.path(), 0, &words);
     }

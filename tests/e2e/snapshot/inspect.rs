@@ -122,7 +122,8 @@ async fn boots_with_all_of_it(saved: &SavedSnapshot, contents: &Contents, revisi
     let fixture = Fixture::new(["m1"]);
     let releases = EtcdRelease::ALL.into_iter();
     for release in releases.skip_while(|release| *release != saved.release) {
-        let (data, restored) = fixture.restored(&saved.snapshot, "m1", &["m1"], &[]);
+        let (data, restored) =
+            fixture.restored(&saved.snapshot, "m1", &["m1"], &["--bump-revision=0"]);
         let server = fixture.start("m1", release, &data, &["m1"], &[]);
         fixture.healthy(&server).await;
         let tls = Some(&fixture.tls);

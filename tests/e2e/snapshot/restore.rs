@@ -117,7 +117,8 @@ fn etcdutl_takes(data: &Path) {
 async fn boots_under(source_release: EtcdRelease, releases: &[EtcdRelease]) {
     let fixture = Fixture::new(["m1"]);
     let source = source(&fixture, source_release).await;
-    let (data, restored) = fixture.restored(&source.snapshot, "m1", &["m1"], &[]);
+    let (data, restored) =
+        fixture.restored(&source.snapshot, "m1", &["m1"], &["--bump-revision=0"]);
     assert_eq!(restored["revision"], source.revision);
     assert_eq!(restored["hashKv"], source.hash);
     etcdutl_takes(&data);
@@ -158,12 +159,11 @@ async fn three_members_of_one_file_reach_quorum_and_old_watches_fail() {
     const NAMES: [&str; 3] = ["m1", "m2", "m3"];
     let fixture = Fixture::new(NAMES);
     let source = source(&fixture, EtcdRelease::V3_5).await;
-    let bump = ["--bump-revision", "1000000", "--mark-compacted"];
     let mut servers = Vec::new();
     let mut clusters = Vec::new();
     for name in NAMES {
-        let (data, restored) = fixture.restored(&source.snapshot, name, &NAMES, &bump);
-        assert_eq!(restored["revision"], source.revision + 1_000_000);
+        let (data, restored) = fixture.restored(&source.snapshot, name, &NAMES, &[]);
+        assert_eq!(restored["revision"], source.revision + 1_000_000_000);
         clusters.push(restored["clusterId"].clone());
         servers.push(fixture.start(name, EtcdRelease::V3_5, &data, &NAMES, &[]));
     }
@@ -178,7 +178,7 @@ async fn three_members_of_one_file_reach_quorum_and_old_watches_fail() {
         .unwrap();
     let endpoints: Vec<_> = servers.iter().map(|s| s.endpoint.clone()).collect();
     let newest = acked.iter().map(|write| write.revision).max().unwrap();
-    assert!(newest > source.revision + 1_000_000);
+    assert!(newest > source.revision + 1_000_000_000);
     verify::same_hash(&endpoints, tls, newest).await.unwrap();
     let mut client = client(&fixture, &servers[0]).await;
     assert_eq!(client.member_list().await.unwrap().members().len(), 3);
@@ -194,7 +194,7 @@ async fn three_members_of_one_file_reach_quorum_and_old_watches_fail() {
             "{response:?}"
         );
     };
-    assert_eq!(response.compact_revision(), source.revision + 1_000_000);
+    assert_eq!(response.compact_revision(), source.revision + 1_000_000_000);
 }
 
 #[tokio::test(flavor = "multi_thread")]

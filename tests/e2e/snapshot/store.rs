@@ -205,6 +205,7 @@ fn restored_and_pruned(fixture: &Fixture, location: &str, identity: &str, saved:
         "spare",
         "--initial-cluster",
         "spare=https://10.0.0.1:2380",
+        "--bump-revision=0",
         "--data-dir",
         data,
     ];

@@ -197,7 +197,7 @@ impl Backup {
         at: &str,
         expected: &(i64, Vec<Entry>),
     ) -> (Server, Client) {
-        let judge = self.restore("judge", at, &[]);
+        let judge = self.restore("judge", at, &["--bump-revision=0"]);
         let mut client = self.client(&judge).await;
         let found = contents(&mut client, 0).await;
         assert_eq!(

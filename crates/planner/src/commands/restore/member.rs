@@ -25,10 +25,6 @@ use super::snapshot_notes::{COPY_LACKS, copy_instead_advice, encryption_keys_not
 /// key boundaries.
 const SLACK: u64 = 1 << 20;
 
-/// The bump that etcd recommends. It is more than any cluster writes between two snapshots, and
-/// allows nine billion such restores.
-const ADVISED_BUMP: &str = "--bump-revision 1000000000 --mark-compacted";
-
 /// The parameters of `snapshot restore`.
 #[derive(Clone, Debug)]
 pub struct MemberRestore {
@@ -376,9 +372,8 @@ fn notes(request: &MemberRestore, snapshot: &ObservedSnapshot, first: i64) -> Ve
     }
     match request.bump {
         None => notes.push(format!(
-            "Revisions go back to {first}: clients that have seen later ones (apiserver caches, \
-             informers) would silently miss changes. {ADVISED_BUMP} makes their watches fail, so \
-             that they list again."
+            "Revisions go back to {first}, as --bump-revision 0 asks: restart every client that has \
+             seen later ones, or it will miss changes."
         )),
         Some(_) => notes.push(format!(
             "Revisions begin with {first} and all before it count as compacted: watches from before \

@@ -66,13 +66,13 @@ fn id(request: &MemberRestore, observed: &MemberTarget) -> &'static str {
 }
 
 #[test]
-fn the_plan_lists_what_is_dropped_and_recommends_a_bump() {
+fn the_plan_lists_what_is_dropped_and_warns_without_a_bump() {
     let made = plan(&request(), &observed()).unwrap();
     let notes = made.notes.join("\n");
     for word in [
         "last one that is stored is 48",
         "Revisions go back to 49",
-        "--bump-revision 1000000000 --mark-compacted",
+        "restart every client",
         "Dropped: the members of the old cluster (old).",
         "Dropped: alarm NOSPACE of member 2a",
         "Restore every member from this very file",
