@@ -35,10 +35,11 @@ pub(crate) fn run(bytes: &[u8]) {
 
 fn search_for_deletions(segment: &Segment<'_>) {
     let all = "/".parse().expect("it is a prefix");
-    let mut search = DeletionSearch::new(all, segment.after.revision);
+    let mut search = DeletionSearch::new(all);
     if search.append(segment).is_ok() {
-        let revisions = segment.after.revision + 1..=segment.last();
-        assert!(search.finish().iter().all(|it| revisions.contains(&it.began.revision)));
+        let found = search.finish();
+        let mut deletions = found.unusual.iter().chain(&found.routine);
+        assert!(deletions.all(|it| it.keys > 0 && it.before < segment.last()));
     }
 }
 

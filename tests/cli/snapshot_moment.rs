@@ -29,14 +29,29 @@ fn put(sandbox: &Sandbox, name: &str, bytes: &[u8]) {
 
 /// Writes a segment of the follower that began at `origin`, and returns its path.
 fn segment(sandbox: &Sandbox, origin: u8, after: u8, last: u8) -> String {
+    segment_in(sandbox, "b", [origin, after, last], &[])
+}
+
+/// Each revision puts a key that ends with the byte of its number, unless `deletions` has it with the keys
+/// that it deletes.
+fn segment_in(
+    sandbox: &Sandbox,
+    directory: &str,
+    [origin, after, last]: [u8; 3],
+    deletions: &[(u8, &[u8])],
+) -> String {
     let mut writer = SegmentWriter::new(Position {
         revision: after.into(),
         digest: None,
     });
     for revision in after + 1..=last {
-        // This is an mvccpb.KeyValue with a key of one byte.
-        let event = vec![0x0a, 1, revision, 0x10, revision, 0x18, revision, 0x20, 1];
-        let changes = Changes::of_events([(false, event)]).unwrap();
+        // This is an mvccpb.KeyValue with the key `/` and one more byte.
+        let event = |key| vec![0x0a, 2, b'/', key, 0x10, revision, 0x18, revision, 0x20, 1];
+        let events = match deletions.iter().find(|(at, _)| *at == revision) {
+            Some((_, keys)) => Vec::from_iter(keys.iter().map(|key| (true, event(*key)))),
+            None => vec![(false, event(revision))],
+        };
+        let changes = Changes::of_events(events).unwrap();
         let window = Window {
             since: time_of(revision - 1),
             arrived: time_of(revision),
@@ -54,7 +69,7 @@ fn segment(sandbox: &Sandbox, origin: u8, after: u8, last: u8) -> String {
         until: time_of(last),
         is_encrypted: false,
     };
-    let path = format!("b/{}", name.path(&timeline));
+    let path = format!("{directory}/{}", name.path(&timeline));
     put(sandbox, &path, &writer.pack(&[]).unwrap());
     path
 }
@@ -175,4 +190,107 @@ fn pruning_removes_the_segments_before_the_oldest_recent_snapshot_in_one_step() 
     expect(0, sandbox.run("snapshot prune b --keep-last 1 --yes"));
     assert_eq!(left(), [false, false, true]);
     assert!(!sandbox.has("b/prod.db"));
+}
+
+#[test]
+fn a_typed_time_is_the_time_of_day_in_the_zone_of_this_machine() {
+    let (sandbox, _) = backup();
+    let sandbox = sandbox.variable("TZ", "CET-1CEST,M3.5.0,M10.5.0/3");
+    let status = |at| sandbox.run_args(&["snapshot", "status", "b", "--at", at, "-o", "json"]);
+    for at in ["Tue Feb  3 05:05:20 CET 2026", "2026/02/03 5:05:20 AM"] {
+        let found: Value = serde_json::from_str(&expect(0, status(at)).stdout).unwrap();
+        assert_eq!(found["revision"], 60, "{at}");
+    }
+    let run = expect(3, status("05:05:20 UTC"));
+    assert!(run.stderr.contains("T05:05:20Z"), "{}", run.all());
+    let run = expect(2, status("05:05:20 IST"));
+    assert!(run.stderr.contains("write an offset"), "{}", run.all());
+}
+
+#[test]
+fn one_deletion_is_taken_several_are_listed_and_none_is_said_to_be_none() {
+    let (sandbox, _) = backup();
+    let run = expect(3, sandbox.run("snapshot verify b --before-delete /"));
+    let said = "the backups show no deletion of / since 2026-02-03 04:05:06Z";
+    assert!(run.stderr.contains(said), "{}", run.all());
+
+    segment_in(&sandbox, "b", [46, 76, 90], &[(80, &[50])]);
+    assert_eq!(revision(&sandbox, "b --before-delete /"), 79);
+
+    segment_in(&sandbox, "b", [46, 90, 99], &[(95, &[60, 61, 62, 63])]);
+    let run = expect(3, sandbox.run("snapshot verify b --before-delete /"));
+    for said in [
+        "[moment-ambiguous]",
+        "1 key at 2026-02-03 04:05:40Z: --at 79",
+        "4 keys at 2026-02-03 04:05:55Z: --at 94",
+    ] {
+        assert!(run.stderr.contains(said), "{}", run.all());
+    }
+    assert_eq!(revision(&sandbox, "b --at 94"), 94);
+}
+
+/// A cluster of three mounted hosts, which keep their backups in `/srv/b`.
+fn hosts() -> Sandbox {
+    let sandbox = Sandbox::with_state();
+    let mut file = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+                    etcd: {version: 3.5.16}\nbackup: {location: /srv/b}\nmembers:\n"
+        .to_owned();
+    for number in 1..=3 {
+        let root = sandbox.path().join(format!("m{number}"));
+        fs::create_dir(&root).unwrap();
+        let root = root.display();
+        file += &format!("- {{name: m{number}, address: 192.0.2.{number}, root: {root}}}\n");
+    }
+    sandbox.file("etcdha.yaml", &file);
+    sandbox
+}
+
+fn snapshot_on(sandbox: &Sandbox, host: &str, record: &str) {
+    let path = format!("{host}/srv/b/{host}.db");
+    put(sandbox, &path, SNAPSHOT);
+    sandbox.file(&format!("{path}.json"), record);
+}
+
+#[test]
+fn the_backups_of_all_hosts_are_searched_as_one() {
+    let sandbox = hosts();
+    snapshot_on(&sandbox, "m2", RECORD);
+    segment_in(&sandbox, "m2/srv/b", [46, 46, 66], &[(60, &[50])]);
+    // m1 has come furthest, but its follower has missed the deletion.
+    snapshot_on(&sandbox, "m1", RECORD);
+    segment_in(&sandbox, "m1/srv/b", [64, 64, 76], &[]);
+    // m3 has started empty by itself, a minute later.
+    let empty = RECORD
+        .replace(": 46,", ": 2,")
+        .replace(":05:06Z", ":06:06Z");
+    snapshot_on(&sandbox, "m3", &empty);
+
+    assert_eq!(revision(&sandbox, "--before-delete /"), 59);
+    assert_eq!(revision(&sandbox, "--at 2026-02-03T04:05:15Z"), 55);
+    assert_eq!(revision(&sandbox, "--at latest"), 76);
+    let list = expect(0, sandbox.run("snapshot list")).stdout;
+    assert!(
+        list.contains("m1.db (m1)") && list.contains("m2.db (m2)"),
+        "{list}"
+    );
+    assert!(!list.contains("m3.db"), "{list}");
+}
+
+#[test]
+fn with_a_damaged_newest_snapshot_the_next_intact_one_is_named() {
+    let sandbox = hosts();
+    let mut flipped = SNAPSHOT.to_vec();
+    *flipped.last_mut().unwrap() ^= 1;
+    put(&sandbox, "b/etcd-2026-02-01T00-00-00Z.db", SNAPSHOT);
+    put(&sandbox, "b/etcd-2026-02-02T00-00-00Z.db", &flipped);
+    for newest in [&flipped[..], &SNAPSHOT[..SNAPSHOT.len() / 2]] {
+        put(&sandbox, "b/etcd-2026-02-03T00-00-00Z.db", newest);
+        let run = expect(5, sandbox.run("restore b --replace-running --dry-run"));
+        let advice = "instead of the directory: b/etcd-2026-02-01T00-00-00Z.db";
+        assert!(run.stderr.contains(advice), "{}", run.all());
+    }
+    expect(
+        0,
+        sandbox.run("snapshot verify b/etcd-2026-02-01T00-00-00Z.db"),
+    );
 }

@@ -37,6 +37,8 @@ pub struct SourceRequest {
     pub location: SnapshotLocation,
     /// The host on which a file is.
     pub host: Host,
+    /// The snapshots and timelines of a directory that are on other hosts than `host`.
+    pub holders: crate::store::Holders,
     /// Access to the store.
     pub store: Option<S3Access>,
     /// A file of age identities, for an encrypted snapshot.

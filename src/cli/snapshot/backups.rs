@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use etcdha_backup::source::SourceRequest;
 use etcdha_backup::store::{
-    SnapshotListing, StoredSnapshot, examine, is_prefix, list_on_host, list_snapshots,
+    Holders, SnapshotListing, StoredSnapshot, examine, is_prefix, list_on_host, list_snapshots,
     list_with_segments,
 };
 use etcdha_formats::datadir::DATABASE;
@@ -36,6 +36,10 @@ pub(in crate::cli) struct Backups {
     pub(in crate::cli) request: SourceRequest,
     /// The node on whose disk they are, unless that is this machine.
     node: Option<NodeName>,
+    /// The nodes whose backups were added to those of `node`.
+    other_nodes: Vec<(Host, NodeName)>,
+    /// What all of them have, if there are several.
+    merged: Option<SnapshotListing>,
     /// The server of the store, unless that is Amazon's.
     endpoint: Option<String>,
     pub(in crate::cli) is_directory: bool,
@@ -151,9 +155,12 @@ impl Backups {
     ) -> Self {
         Self {
             node: node.filter(|_| !host.is_local()),
+            other_nodes: Vec::new(),
+            merged: None,
             request: SourceRequest {
                 location,
                 host,
+                holders: Holders::default(),
                 store: None,
                 identity: None,
                 scratch: None,
@@ -176,52 +183,95 @@ impl Backups {
         Ok(Self::on(host, Some(name.clone()), location, is_directory))
     }
 
-    /// Each host has backups of its own. The one that has come furthest is taken, because a host that
-    /// has started empty has the latest times.
+    /// Each host has backups of its own, and they are searched as one. The host that has come furthest
+    /// leads, because one that has started empty has the latest times.
     fn search(spec: ClusterSpec, directory: &Path, session: &Session) -> Option<Self> {
         let cluster = cluster_source::connect(spec, session);
         let nodes = cluster.nodes(cluster.all_but_workers()).into_iter();
         let hosts = nodes.map(|node| (node.host, Some(node.name)));
-        let hosts = Vec::from_iter(hosts.chain([(Host::Local, None)]));
+        let hosts = Vec::from_iter([(Host::Local, None)].into_iter().chain(hosts));
         let now = Timestamp::now();
-        let found = parallel_map(&hosts, |(host, _)| {
-            let listing = list_on_host(host, directory, now).ok()?;
-            let newest = listing.snapshots.last()?.taken_at;
-            Some((listing.highest_revision(now), newest))
+        let listed = parallel_map(&hosts, |(host, _)| list_on_host(host, directory, now));
+        let mut found = Vec::new();
+        for (listing, (host, node)) in listed.into_iter().zip(hosts) {
+            let own = Self::on(host, node, directory.to_owned().into(), true);
+            match listing {
+                Ok(listing) if listing.snapshots.is_empty() => {}
+                Ok(listing) => found.push((own, listing)),
+                Err(error) if own.node.is_some() => session.output().warn(sanitize(&format!(
+                    "the backups in {} are not searched: {}",
+                    own.describe(&own.request.location),
+                    error.source
+                ))),
+                Err(_) => {}
+            }
+        }
+        found.sort_by_cached_key(|(_, listing)| {
+            let newest = listing.snapshots.last().map(|it| it.taken_at);
+            (listing.highest_revision(now), newest)
         });
-        let found = found.into_iter().zip(hosts);
-        let found = found.filter_map(|(reach, host)| Some((reach?, host)));
-        let (_, (host, node)) = found.max_by_key(|(reach, _)| *reach)?;
-        let backups = Self::on(host, node, directory.to_owned().into(), true);
-        let place = backups.describe(&backups.request.location);
-        session
-            .output()
-            .note(format!("The latest backups are in {}.", sanitize(&place)));
+        let (mut backups, mut all) = found.pop()?;
+        let mut places = vec![backups.describe(&backups.request.location)];
+        for (other, listing) in found.into_iter().rev() {
+            let (host, holders) = (&other.request.host, &mut backups.request.holders);
+            if all.merge(listing, (host, directory), holders, now) {
+                places.push(other.describe(&other.request.location));
+                let node = other.node.map(|node| (other.request.host, node));
+                backups.other_nodes.extend(node);
+            }
+        }
+        backups.merged = (places.len() > 1).then_some(all);
+        let note = format!("The backups are in {}.", places.join(", "));
+        session.output().note(sanitize(&note));
         Some(backups)
+    }
+
+    /// Returns the node that has one of its files, unless that is this machine or a store.
+    fn node_of(&self, location: &SnapshotLocation) -> Option<&NodeName> {
+        let Some(holder) = self.request.holders.of(location) else {
+            return self.node.as_ref();
+        };
+        let found = self.other_nodes.iter().find(|(host, _)| host == holder);
+        found.map(|(_, node)| node)
     }
 
     /// Returns one of its files as a command line names it.
     pub(super) fn describe(&self, location: &SnapshotLocation) -> String {
-        match &self.node {
+        match self.node_of(location) {
             Some(node) => format!("{node}:{location}"),
             None => location.to_string(),
         }
     }
 
-    /// Returns the same way to another file or directory.
-    pub(super) fn request_for(&self, location: &SnapshotLocation) -> SourceRequest {
-        SourceRequest {
-            location: location.clone(),
-            ..self.request.clone()
+    /// Returns the name of a snapshot, with its node if there are backups on several.
+    pub(super) fn label(&self, location: &SnapshotLocation) -> String {
+        match self.node_of(location).filter(|_| self.merged.is_some()) {
+            Some(node) => format!("{} ({node})", location.name()),
+            None => location.name(),
+        }
+    }
+
+    /// Returns the backups of only the host that has this snapshot.
+    pub(super) fn beside(&self, location: &SnapshotLocation) -> Self {
+        Self {
+            request: SourceRequest {
+                location: self.request.location.clone(),
+                ..self.request.for_location(location)
+            },
+            node: self.node_of(location).cloned(),
+            other_nodes: Vec::new(),
+            merged: None,
+            endpoint: self.endpoint.clone(),
+            is_directory: self.is_directory,
         }
     }
 
     /// Returns one snapshot of this directory.
     pub(super) fn with_snapshot(&self, location: &SnapshotLocation) -> Self {
         Self {
-            request: self.request_for(location),
+            request: self.request.for_location(location),
             is_directory: false,
-            ..self.clone()
+            ..self.beside(location)
         }
     }
 
@@ -232,7 +282,7 @@ impl Backups {
             SnapshotLocation::Object(object) => SnapshotLocation::Object(object.parent()),
         };
         Self {
-            request: self.request_for(&location),
+            request: self.request.for_location(&location),
             is_directory: true,
             ..self.clone()
         }
@@ -240,6 +290,9 @@ impl Backups {
 
     /// Lists the directory or the prefix.
     pub(in crate::cli) fn list(&self, with_segments: bool) -> Result<SnapshotListing, CliError> {
+        if let Some(merged) = &self.merged {
+            return Ok(merged.clone());
+        }
         let (place, store) = (&self.request.location, self.request.store.as_ref());
         let now = Timestamp::now();
         if let Some(directory) = place.path().filter(|_| self.node.is_some()) {
@@ -285,8 +338,8 @@ impl Backups {
         location: &SnapshotLocation,
         cluster: &etcdha_formats::snapshot::RecordedCluster,
     ) -> Option<bool> {
-        match location.path().filter(|_| self.node.is_some()) {
-            Some(path) => outlives_host(&self.request.host, path),
+        match location.path().filter(|_| self.node_of(location).is_some()) {
+            Some(path) => outlives_host(&self.request.for_location(location).host, path),
             None => is_elsewhere(location, self.endpoint.as_deref(), cluster),
         }
     }

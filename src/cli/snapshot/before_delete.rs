@@ -1,24 +1,36 @@
-//! `--before-delete`: opens the last moment at which the backups still have some keys.
+//! `--before-delete`: opens the last moment before some keys were lost, or lists the deletions that fit.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 use etcdha_backup::continuous::find_deletions;
 use etcdha_backup::source::Source;
-use etcdha_backup::store::SnapshotListing;
+use etcdha_backup::store::{SnapshotListing, StoredSnapshot};
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::SnapshotError;
-use etcdha_formats::snapshot::segments::{Choice, Deletion, KeySelector, Period, Stop};
+use etcdha_formats::snapshot::segments::{
+    Choice, Deletion, DeletionSearch, Deletions, KeySelector, Moment, Period, Stop,
+};
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{RefusalId, counted};
 use jiff::Timestamp;
 
 use super::backups::Backups;
+use super::list::time;
 use super::moment::{self, Fallback};
 use super::source::{OpenError, open_at};
 use crate::cli::error::CliError;
+use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 
-/// How many deletions of one period are tried or mentioned.
-const MAX_DELETIONS: usize = 3;
+/// How many parts are searched together. Each costs a snapshot that may have to be fetched, so older
+/// ones are searched only if these have none of the keys.
+const PARTS_AT_ONCE: usize = 9;
+
+/// How many of the largest deletions are listed, and how many of the latest.
+const MAX_LISTED: usize = 5;
 
 pub(super) fn open(
     backups: &Backups,
@@ -27,154 +39,301 @@ pub(super) fn open(
     fallback: Fallback,
     output: &Output,
 ) -> Result<Source, OpenError> {
+    let periods = found.periods(Timestamp::now());
+    let parts = if found.timelines.is_empty() {
+        found.snapshots.iter().map(Part::Snapshot).collect()
+    } else {
+        let restorable = periods.iter().filter(|it| it.start().is_some());
+        restorable.map(Part::Period).collect()
+    };
     let search = Search {
         backups,
         found,
+        parts,
         selector,
         fallback,
         output,
     };
-    let source = if found.timelines.is_empty() {
-        search.in_snapshots()?
-    } else {
-        search.in_periods()?
-    };
-    source.ok_or_else(|| {
-        let place = backups.describe(&backups.request.location);
-        let what = format!("no backup in {place} has {selector}");
-        let fix = format!(
-            "name a prefix as etcd stores it, such as /registry/secrets/shop/, or \
-             namespace/NAME; {} shows the prefixes of a snapshot",
-            SnapshotRequest::Inspect
-        );
-        CliError::refused(RefusalId::DeletionNotFound, what)
-            .fix(fix)
-            .into()
-    })
+    let mut range = search.parts.len().saturating_sub(PARTS_AT_ONCE)..search.parts.len();
+    loop {
+        let searched = search.through(range.clone())?;
+        if range.start == 0 || searched.remaining > 0 || !searched.fitting().is_empty() {
+            return search.decide(searched);
+        }
+        range = (range.start + 1).saturating_sub(PARTS_AT_ONCE)..range.start + 1;
+    }
+}
+
+/// Backups without a gap.
+#[derive(Clone, Copy)]
+enum Part<'a> {
+    Snapshot(&'a StoredSnapshot),
+    Period(&'a Period<'a>),
+}
+
+/// The result of a search.
+struct Searched {
+    deletions: Deletions,
+    /// The time of the first snapshot that was read.
+    since: Option<Timestamp>,
+    /// The last part that was read, its last moment, and the number of selected keys then.
+    part: usize,
+    end: Moment,
+    remaining: usize,
+    /// False if the backups end with a snapshot or with damage, so that the loss may be later.
+    is_followed: bool,
+    /// Why the newest segments were not read.
+    damage: Option<OpenError>,
+}
+
+impl Searched {
+    /// Routine deletions count only if there are no others.
+    fn fitting(&self) -> &[Deletion] {
+        if self.deletions.unusual.is_empty() {
+            &self.deletions.routine
+        } else {
+            &self.deletions.unusual
+        }
+    }
+
+    fn may_be_later(&self) -> bool {
+        !self.is_followed && self.remaining > 0
+    }
 }
 
 struct Search<'a> {
     backups: &'a Backups,
     found: &'a SnapshotListing,
+    /// The oldest comes first.
+    parts: Vec<Part<'a>>,
     selector: &'a KeySelector,
     fallback: Fallback,
     output: &'a Output,
 }
 
 impl Search<'_> {
-    fn in_snapshots(&self) -> Result<Option<Source>, OpenError> {
-        for stored in self.found.snapshots.iter().rev() {
-            let source = match open_at(&self.backups.request_for(&stored.location), self.output) {
-                Err(failed) if failed.is_damage && self.fallback == Fallback::OlderSnapshots => {
-                    self.output.warn(sanitize(&failed.error.one_line()));
+    fn through(&self, range: Range<usize>) -> Result<Searched, OpenError> {
+        let mut search = DeletionSearch::new(self.selector.clone());
+        let (mut since, mut last_read, mut is_followed) = (None, None, false);
+        let (mut skipped, mut damage) = (Vec::new(), None);
+        for index in range {
+            let is_newest = index + 1 == self.parts.len();
+            for (stored, revision) in self.snapshots_of(index) {
+                if last_read == Some(index) && revision <= search.reached().revision {
                     continue;
                 }
-                opened => opened?,
-            };
-            if let Some(keys) = self.count_keys(&source)? {
-                let name = stored.location.name();
-                self.note(&format!("{name} is the newest snapshot that has {keys}."));
-                return Ok(Some(source));
-            }
-        }
-        Ok(None)
-    }
-
-    fn in_periods(&self) -> Result<Option<Source>, OpenError> {
-        let periods = self.found.periods(Timestamp::now());
-        for period in periods.iter().rev().filter(|it| it.start().is_some()) {
-            let mut deletions = self.deletions_in(period)?;
-            if deletions.is_empty() {
-                // They may have been deleted while no follower ran.
-                let built = self.build(period, period.end().revision)?;
-                if let Some(keys) = self.count_keys(&built.source)? {
-                    self.note(&format!(
-                        "The deletion was not recorded. This moment is the last with {keys}."
-                    ));
-                    moment::describe(&built, None, self.output);
-                    return Ok(Some(built.source));
+                is_followed = false;
+                if let Err(failed) = self.read_snapshot(stored, index, &mut search) {
+                    let is_excused = failed.is_damage && self.fallback == Fallback::OlderSnapshots;
+                    skipped.push(tolerate(failed, is_excused || !is_newest)?.error.one_line());
+                    continue;
                 }
-            }
-            for _ in 0..MAX_DELETIONS {
-                let Some(deletion) = deletions.pop() else {
-                    break;
-                };
-                // It may have begun before this period, or have removed only what it had just made.
-                let built = self.build(period, deletion.began.revision - 1)?;
-                if self.count_keys(&built.source)?.is_some() {
-                    self.describe(deletion, &deletions);
-                    moment::describe(&built, None, self.output);
-                    return Ok(Some(built.source));
+                (since, last_read, damage) = (since.or(Some(stored.taken_at)), Some(index), None);
+                match self.read_segments(index, &mut search) {
+                    Ok(has_segments) => is_followed = has_segments,
+                    Err(failed) => {
+                        let is_excused = failed.is_damage || !is_newest;
+                        let failed = tolerate(failed, is_excused)?;
+                        skipped.push(failed.error.one_line());
+                        damage = Some(failed);
+                    }
                 }
             }
         }
-        Ok(None)
+        for why in skipped {
+            self.output.warn(sanitize(&format!("not searched: {why}")));
+        }
+        Ok(Searched {
+            since,
+            part: last_read.unwrap_or_default(),
+            end: search.reached(),
+            remaining: search.remaining(),
+            is_followed,
+            damage,
+            deletions: search.finish(),
+        })
     }
 
-    fn deletions_in(&self, period: &Period<'_>) -> Result<Vec<Deletion>, OpenError> {
-        let (start, end) = (
-            period.start().map_or(0, |it| it.revision),
-            period.end().revision,
-        );
-        if start == end {
-            return Ok(Vec::new());
-        }
-        let label = format!("search for the deletion of {}", self.selector);
-        let progress = self.output.progress(sanitize(&label));
-        progress.length(end.abs_diff(start));
-        let reached = |revision: i64| progress.position(revision.abs_diff(start));
-        let request = &self.backups.request;
-        match block_on(find_deletions(request, period, self.selector, &reached))? {
-            Ok(deletions) => {
-                progress.done();
-                Ok(deletions)
-            }
-            Err(error) => {
-                progress.failed();
-                Err(moment::open_error(error))
-            }
+    /// The snapshots at which the search of a part can begin or go on, each with its revision.
+    fn snapshots_of(&self, index: usize) -> Vec<(&StoredSnapshot, i64)> {
+        match self.parts[index] {
+            Part::Snapshot(stored) => vec![(stored, 0)],
+            Part::Period(period) => (period.bases.iter())
+                .map(|base| (&self.found.snapshots[base.index], base.moment.revision))
+                .collect(),
         }
     }
 
-    fn build(&self, period: &Period<'_>, revision: i64) -> Result<moment::Built, OpenError> {
-        let stop = Stop {
-            revision,
-            time: None,
-        };
-        let (request, choice) = (&self.backups.request, Choice { period, stop });
-        moment::build_choice(request, self.found, choice, self.fallback, self.output)
-    }
-
-    /// Describes the selected keys that a snapshot has, if it has any.
-    fn count_keys(&self, source: &Source) -> Result<Option<String>, OpenError> {
+    fn read_snapshot(
+        &self,
+        stored: &StoredSnapshot,
+        index: usize,
+        search: &mut DeletionSearch,
+    ) -> Result<(), OpenError> {
+        let request = self.backups.request.for_location(&stored.location);
+        let source = open_at(&request, self.output)?;
         let image = Image::open(&*source.file).map_err(SnapshotError::from);
-        let count = image.and_then(|image| self.selector.count_in(&image));
-        let count = count.map_err(|error| OpenError {
+        let read = image.and_then(|image| search.skip_to(&image, stored.taken_at, index));
+        read.map_err(|error| OpenError {
             is_damage: error.is_damage(),
             error: CliError::failed(format!("{} can't be read", source.location)).cause(&error),
-        })?;
-        Ok((count > 0).then(|| format!("{} of {}", counted(count, "key"), self.selector)))
+        })
     }
 
-    fn describe(&self, deletion: Deletion, earlier: &[Deletion]) {
-        self.note(&format!(
-            "The last deletion of {} began with {}, and took {}.",
-            self.selector,
-            deletion.began,
-            counted(deletion.keys, "key")
-        ));
-        let larger = earlier.iter().rev().filter(|it| it.keys > deletion.keys);
-        for other in larger.take(MAX_DELETIONS) {
-            self.output.warn(format!(
-                "{} were deleted earlier, from {} on; for the moment before that: --at {}",
-                counted(other.keys, "key"),
-                other.began,
-                other.began.revision - 1
-            ));
+    /// Returns whether the part has segments.
+    fn read_segments(&self, index: usize, search: &mut DeletionSearch) -> Result<bool, OpenError> {
+        let Part::Period(period) = self.parts[index] else {
+            return Ok(false);
+        };
+        let (start, end) = (search.reached().revision, period.end().revision);
+        if start < end {
+            let label = format!("search for the deletion of {}", self.selector);
+            let progress = self.output.progress(sanitize(&label));
+            progress.length(end.abs_diff(start));
+            let reached = |revision: i64| progress.position(revision.abs_diff(start));
+            let request = &self.backups.request;
+            if let Err(error) = block_on(find_deletions(request, period, search, &reached))? {
+                progress.failed();
+                return Err(moment::open_error(error));
+            }
+            progress.done();
+        }
+        Ok(period.segments().next().is_some())
+    }
+
+    fn decide(&self, mut searched: Searched) -> Result<Source, OpenError> {
+        let selector = self.selector;
+        let Deletions { unusual, routine } = &searched.deletions;
+        if let Some(damage) = searched.damage.take_if(|_| unusual.is_empty()) {
+            return Err(damage);
+        }
+        if let Some(only) = searched
+            .deletions
+            .only()
+            .filter(|_| !searched.may_be_later())
+        {
+            let mut note = format!("The deletion of {selector} took {}.", describe(&only));
+            if !routine.is_empty() {
+                let others = counted(routine.len(), "routine deletion");
+                note += &format!(" It stands out from {others}.");
+            }
+            self.output.note(sanitize(&note));
+            return self.open(only.part, only.before);
+        }
+        if unusual.is_empty() && searched.may_be_later() {
+            self.output.note(sanitize(&format!(
+                "The backups show no loss of {selector}. The newest is taken, which has {}.",
+                counted(searched.remaining, "such key")
+            )));
+            return self.open(searched.part, searched.end.revision);
+        }
+        Err(match searched.fitting() {
+            [] => self.not_found(&searched),
+            _ => self.ambiguous(&searched),
+        }
+        .into())
+    }
+
+    fn open(&self, part: usize, revision: i64) -> Result<Source, OpenError> {
+        let (request, output) = (&self.backups.request, self.output);
+        match self.parts[part] {
+            Part::Snapshot(stored) => {
+                let shown = self.backups.describe(&stored.location);
+                output.note(format!("The snapshot is {}.", sanitize(&shown)));
+                open_at(&request.for_location(&stored.location), output)
+            }
+            Part::Period(period) => {
+                let time = None;
+                let stop = Stop { revision, time };
+                let choice = Choice { period, stop };
+                let built =
+                    moment::build_choice(request, self.found, choice, self.fallback, output)?;
+                moment::describe(&built, None, output);
+                Ok(built.source)
+            }
         }
     }
 
-    fn note(&self, text: &str) {
-        self.output.note(sanitize(text));
+    fn not_found(&self, searched: &Searched) -> CliError {
+        let selector = self.selector;
+        let Some(since) = searched.since.filter(|_| searched.remaining > 0) else {
+            let what = format!("no backup that was searched has a key of {selector}");
+            let fix = format!(
+                "name a prefix as etcd stores it, such as /registry/secrets/shop/, or \
+                 namespace/NAME; {} shows the prefixes of a snapshot",
+                SnapshotRequest::Inspect
+            );
+            let refused = CliError::refused(RefusalId::DeletionNotFound, what);
+            return refused.detail("keys with a lease do not count").fix(fix);
+        };
+        let what = format!(
+            "the backups show no deletion of {selector} since {}\n\
+             they end with {}, which has {}, apart from any with a lease",
+            time(since),
+            searched.end,
+            counted(searched.remaining, "such key")
+        );
+        let fix = "if the keys were deleted after that: --at latest; if they were overwritten, \
+                   name a time before that: --at TIME";
+        CliError::refused(RefusalId::DeletionNotFound, what).fix(fix)
+    }
+
+    fn ambiguous(&self, searched: &Searched) -> CliError {
+        let fitting = searched.fitting();
+        let mut by_size = Vec::from_iter(0..fitting.len());
+        by_size.sort_by_key(|index| Reverse((fitting[*index].keys, *index)));
+        let latest = (0..fitting.len()).rev().take(MAX_LISTED);
+        let listed = BTreeSet::from_iter(by_size.into_iter().take(MAX_LISTED).chain(latest));
+        let mut what = format!(
+            "it is not clear which deletion of {} is meant",
+            self.selector
+        );
+        for deletion in listed.iter().map(|index| &fitting[*index]) {
+            let choice = self.choice(deletion.part, deletion.before);
+            what += &format!("\n{}: {choice}", describe(deletion));
+        }
+        if listed.len() < fitting.len() {
+            let more = fitting.len() - listed.len();
+            what += &format!("\nand {more} more, neither larger nor later than these");
+        }
+        if searched.may_be_later() {
+            what += &format!(
+                "\nup to {} after the backups end, at {}: {}",
+                counted(searched.remaining, "key"),
+                time(searched.end.time),
+                self.choice(searched.part, searched.end.revision)
+            );
+        }
+        let fix = "replace --before-delete by the moment or the snapshot at the end of a line, \
+                   or name a longer prefix";
+        CliError::refused(RefusalId::MomentAmbiguous, what).fix(fix)
+    }
+
+    /// Returns how a command line names a revision of a part.
+    fn choice(&self, part: usize, revision: i64) -> String {
+        match self.parts[part] {
+            Part::Snapshot(stored) => self.backups.describe(&stored.location),
+            Part::Period(_) => format!("--at {revision}"),
+        }
+    }
+}
+
+/// Passes on an error that ends the search, and returns one that does not.
+fn tolerate(failed: OpenError, is_excused: bool) -> Result<OpenError, OpenError> {
+    if is_excused && failed.error.exit_code() != ExitCode::Interrupted {
+        Ok(failed)
+    } else {
+        Err(failed)
+    }
+}
+
+fn describe(deletion: &Deletion) -> String {
+    let keys = counted(deletion.keys, "key");
+    match (time(deletion.began), time(deletion.ended)) {
+        (began, ended) if !deletion.is_recorded => {
+            format!("{keys} between the backups of {began} and {ended}")
+        }
+        (began, ended) if began == ended => format!("{keys} at {began}"),
+        (began, ended) => format!("{keys} from {began} to {ended}"),
     }
 }

@@ -50,6 +50,8 @@ struct SnapshotList {
     snapshots: Vec<StoredSnapshot>,
     /// How each snapshot relates to the newest.
     relations: Vec<Relation>,
+    /// How the table names each snapshot.
+    labels: Vec<String>,
     others: Vec<(String, Option<UnsupportedFormat>)>,
     periods: Periods,
     /// The verdict on the newest snapshot.
@@ -84,8 +86,9 @@ impl Report for SnapshotList {
         }
         let header = ["TAKEN", "FILE", "CLUSTER", "REVISION", "SIZE", "STATE"];
         let mut table = Table::new(header).wide(["PACKED", "FROM", "ETCD", "HASHKV", "SHA256"]);
-        for (stored, relation) in self.snapshots.iter().zip(&self.relations) {
-            table.row(cells(stored, *relation));
+        let related = self.snapshots.iter().zip(&self.relations);
+        for ((stored, relation), label) in related.zip(&self.labels) {
+            table.row(cells(stored, *relation, label.clone()));
         }
         page.table(&table);
         self.periods.page(page);
@@ -111,9 +114,8 @@ impl SnapshotList {
     }
 }
 
-fn cells(stored: &StoredSnapshot, relation: Relation) -> [String; 11] {
+fn cells(stored: &StoredSnapshot, relation: Relation, name: String) -> [String; 11] {
     let record = stored.record.as_ref();
-    let name = stored.location.name();
     let cluster = record.map(|record| {
         let cluster = &record.cluster;
         let name = cluster.name.as_ref().unwrap_or(&cluster.id);
@@ -273,6 +275,7 @@ pub(super) fn run(args: &ListArgs, session: &Session, output: &Output) -> Outcom
         .last()
         .map(|it| Verdict::of_listed(it, &backups, session));
     output.emit(&SnapshotList {
+        labels: Vec::from_iter(snapshots.iter().map(|it| backups.label(&it.location))),
         snapshots,
         relations,
         others,

@@ -6,6 +6,7 @@ mod drill;
 mod extract;
 mod hashkv;
 mod inspect;
+mod intact;
 mod keygen;
 mod list;
 pub(super) mod moment;

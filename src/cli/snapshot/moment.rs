@@ -103,10 +103,7 @@ fn build_on(
     choice: Choice<'_, '_>,
     output: &Output,
 ) -> Result<Built, Failure> {
-    let of_base = SourceRequest {
-        location: location.clone(),
-        ..request.clone()
-    };
+    let of_base = request.for_location(location);
     let opened = fetch_and_unpack(&of_base, output).map_err(|it| Failure::Other(it.into()))?;
     let base = opened.map_err(|error| {
         // A store may withhold one object, such as one that it has moved to an archive.

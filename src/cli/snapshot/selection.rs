@@ -8,11 +8,11 @@ use etcdha_model::request::SnapshotRequest;
 use jiff::Timestamp;
 
 use super::backups::Backups;
-use super::before_delete;
 use super::list::{started_empty, warn_of_future_dates};
 use super::moment::{self, Fallback};
 use super::moment_args::MomentArgs;
 use super::source::{OpenError, open_at};
+use super::{before_delete, intact};
 use crate::cli::error::CliError;
 use crate::cli::output::{Output, sanitize};
 
@@ -76,7 +76,7 @@ pub(in crate::cli) fn open(
     }
     let shown = directory.describe(&newest.location);
     output.note(format!("The newest is {}.", sanitize(&shown)));
-    open_at(&directory.request_for(&newest.location), output)
+    intact::open_newest(&directory, &found, newest, purpose, output)
 }
 
 /// Returns the directory, and what is to be chosen from in it. If a snapshot is named, that is the only

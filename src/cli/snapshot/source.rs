@@ -141,6 +141,7 @@ pub(super) fn open_files(
     backups: &Backups,
     source: &Source,
 ) -> Result<Option<OpenedFiles>, OpenError> {
+    let backups = backups.beside(&source.location);
     Ok(block_on(snapshot::files::open(&backups.request, source))??)
 }
 
@@ -164,6 +165,7 @@ pub(in crate::cli) fn open_best_files(
     if missing.is_empty() || !backups.is_directory {
         return Ok(Some(own));
     }
+    let backups = backups.beside(&source.location);
     let listing = backups.list(false)?;
     let opening = snapshot::files::open_earlier(&backups.request, &listing, source, &own);
     let Some((earlier, files)) = block_on(opening)? else {
@@ -187,6 +189,7 @@ pub(in crate::cli) fn open_files_of_directory(
     if !backups.is_directory {
         return Ok(None);
     }
+    let backups = backups.beside(&source.location);
     let listing = backups.list(false)?;
     let opened = block_on(snapshot::files::open_last_complete(
         &backups.request,

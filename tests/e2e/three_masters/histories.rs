@@ -55,7 +55,7 @@ fn a_deleted_namespace_and_an_emptied_cluster_come_back_from_the_masters_own_dis
     wait::until("the follower to save the deletion", READY, || {
         std::thread::sleep(Duration::from_secs(2));
         let output = etcdha_testbed::capture(&mut masters.etcdha(&words(&dry_run)))?;
-        anyhow::ensure!(output.stderr.contains("The last deletion"), "{output:?}");
+        anyhow::ensure!(output.stderr.contains("The deletion of"), "{output:?}");
         Ok(())
     })
     .unwrap();

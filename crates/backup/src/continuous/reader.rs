@@ -186,7 +186,8 @@ impl<'a> Reader<'a> {
         }
         match (self.location_of(listed), &self.client) {
             (SnapshotLocation::Path(path), _) => {
-                Ok(match files::read_optional(self.request.file(&path)) {
+                let holder = self.request.for_location(&path.clone().into());
+                Ok(match files::read_optional(holder.file(&path)) {
                     Ok(Some(packed)) => Ok(packed),
                     Ok(None) => Err("it is gone".to_owned().into()),
                     Err(error) => Err(Unusable::unavailable(&error.source)),

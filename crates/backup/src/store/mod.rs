@@ -7,6 +7,7 @@
 mod histories;
 mod integrity;
 mod list;
+mod merged;
 mod named;
 mod on_host;
 mod prune;
@@ -24,6 +25,7 @@ use jiff::Timestamp;
 pub use list::StoredUpload;
 pub use list::list_directory;
 pub use list::{SnapshotListing, State, StoredSnapshot};
+pub use merged::Holders;
 pub use named::FOLLOWER_MARK;
 use named::time_from_name;
 pub use on_host::list_on_host;

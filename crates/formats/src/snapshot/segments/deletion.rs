@@ -1,25 +1,30 @@
-//! Finds the moment at which some keys began to be deleted.
+//! Follows some keys through snapshots and segments, and notes when they were deleted.
 //!
 //! Kubernetes deletes an object in steps: it first marks the object, controllers then alter it, and
 //! only at last is the key removed. So the last value before the removal is not the one to restore,
-//! and a deletion begins with the mark.
+//! and a key counts as deleted from its mark on.
+//!
+//! Keys with a lease are locks and sessions, which come and go by themselves. They never count.
 
-use std::collections::HashSet;
+mod grouping;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::{fmt, str};
+use std::{fmt, mem, str};
 
-use jiff::{SignedDuration, Timestamp};
+use grouping::Folder;
+pub use grouping::{Deletion, Deletions};
+use jiff::Timestamp;
 
 use super::{Moment, Segment, SegmentError};
 use crate::datadir::bolt::{Image, ReadAt};
 use crate::datadir::schema::{BucketName, KeyValueRef};
-use crate::snapshot::SnapshotError;
 use crate::snapshot::kubernetes_object::ObjectMetadata;
 use crate::snapshot::meta_bucket::find_bucket;
 use crate::snapshot::status::{change_of, revision_of};
-
-/// Keys that are deleted within this time of each other belong to one deletion.
-const LONGEST_PAUSE: SignedDuration = SignedDuration::from_secs(60);
+use crate::snapshot::{SnapshotError, current_revision};
 
 /// The keys that an operator has lost: those with a prefix, or a namespace of Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,83 +62,119 @@ impl KeySelector {
         key.starts_with(self.prefix.as_bytes()) || ends.any(|end| key.ends_with(end.as_bytes()))
     }
 
-    /// Counts the selected keys of a snapshot whose deletion has not begun.
-    ///
-    /// # Errors
-    /// The snapshot can't be read, or is damaged.
-    pub fn count_in<R: ReadAt>(&self, image: &Image<R>) -> Result<usize, SnapshotError> {
-        let buckets = image.buckets()?;
-        let mut entries = image.entries(find_bucket(&buckets, BucketName::Key)?);
-        let mut present = KeySet::default();
-        while let Some(entry) = entries.next()? {
-            let change = change_of(&entry)?;
-            if self.matches(change.key) {
-                let is_deleted = revision_of(&entry)?.is_tombstone || is_marked(change.value);
-                present.set(change.key, !is_deleted);
-            }
+    /// Returns the folder directly below the prefix that has this key. An application keeps each
+    /// kind of key in one. A name with a digit is taken for an ID, which is no kind of its own.
+    fn folder_of<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+        let rest = key.strip_prefix(self.prefix.as_bytes()).unwrap_or_default();
+        let rest = rest.strip_prefix(b"/").unwrap_or(rest);
+        let end = rest.iter().position(|byte| *byte == b'/');
+        let name = &rest[..end.unwrap_or(0)];
+        if name.iter().any(u8::is_ascii_digit) {
+            return &[];
         }
-        Ok(present.hashes.len())
+        name
     }
 }
 
-fn is_marked(value: &[u8]) -> bool {
-    ObjectMetadata::parse(value).is_some_and(|metadata| metadata.is_being_deleted)
+/// True if the key exists after this change, and its deletion would be a loss.
+fn is_lasting(is_removal: bool, change: &KeyValueRef<'_>) -> bool {
+    let is_marked = || ObjectMetadata::parse(change.value).is_some_and(|it| it.is_being_deleted);
+    !is_removal && change.lease == 0 && !is_marked()
 }
 
-/// A set of keys that takes the same memory for each, however long it is.
+/// A lasting key. Keys and folders are known by their hashes, so that each takes the same memory.
+#[derive(Clone, Copy)]
+struct Key {
+    folder: u64,
+    first_seen: Timestamp,
+}
+
+/// What one revision, or the time between two backups, has done to a folder.
 #[derive(Default)]
-struct KeySet {
-    hasher: RandomState,
-    hashes: HashSet<u64>,
+struct FolderChange {
+    created: usize,
+    deleted: usize,
+    /// When the oldest of the deleted keys was first seen.
+    oldest: Option<Timestamp>,
 }
 
-impl KeySet {
-    /// Adds or removes a key, and returns whether it was in the set.
-    fn set(&mut self, key: &[u8], is_member: bool) -> bool {
-        let hash = self.hasher.hash_one(key);
-        if is_member {
-            !self.hashes.insert(hash)
-        } else {
-            self.hashes.remove(&hash)
-        }
-    }
-}
-
-/// Some keys that were deleted together.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Deletion {
-    /// The first revision that it has changed.
-    pub began: Moment,
-    /// The number of its keys.
-    pub keys: usize,
-    last_change: Timestamp,
-}
-
-/// The search through consecutive segments.
+/// The search through snapshots and segments, from the oldest to the newest.
 pub struct DeletionSearch {
     selector: KeySelector,
-    revision: i64,
-    marked: KeySet,
-    /// Such keys are locks and sessions, which come and go by themselves.
-    leased: KeySet,
-    deletions: Vec<Deletion>,
+    hasher: RandomState,
+    /// The caller's number for the part of the backups that is being searched.
+    part: usize,
+    reached: Moment,
+    keys: HashMap<u64, Key>,
+    changes: HashMap<u64, FolderChange>,
+    folders: HashMap<u64, Folder>,
 }
 
 impl DeletionSearch {
-    /// Begins to search after a revision.
-    pub fn new(selector: KeySelector, revision: i64) -> Self {
+    /// Begins without any key. The first snapshot supplies them.
+    pub fn new(selector: KeySelector) -> Self {
         Self {
             selector,
-            revision,
-            marked: KeySet::default(),
-            leased: KeySet::default(),
-            deletions: Vec::new(),
+            hasher: RandomState::new(),
+            part: 0,
+            reached: Moment {
+                revision: 0,
+                time: Timestamp::UNIX_EPOCH,
+            },
+            keys: HashMap::new(),
+            changes: HashMap::new(),
+            folders: HashMap::new(),
         }
     }
 
-    /// The last revision that has been searched.
-    pub fn revision(&self) -> i64 {
-        self.revision
+    /// The last moment that has been searched.
+    pub fn reached(&self) -> Moment {
+        self.reached
+    }
+
+    /// The number of selected keys at that moment.
+    pub fn remaining(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// Goes on at a snapshot to which no segment leads. The keys that it lacks were deleted in
+    /// between. `part` must not be lower than before, and is returned in the deletions that follow.
+    ///
+    /// # Errors
+    /// The snapshot can't be read, or is damaged. The search is then as before.
+    pub fn skip_to<R: ReadAt>(
+        &mut self,
+        image: &Image<R>,
+        time: Timestamp,
+        part: usize,
+    ) -> Result<(), SnapshotError> {
+        let (revision, buckets) = (current_revision(image)?, image.buckets()?);
+        let mut entries = image.entries(find_bucket(&buckets, BucketName::Key)?);
+        let mut keys = HashMap::new();
+        while let Some(entry) = entries.next()? {
+            let change = change_of(&entry)?;
+            if !self.selector.matches(change.key) {
+                continue;
+            }
+            let hash = self.hasher.hash_one(change.key);
+            if is_lasting(revision_of(&entry)?.is_tombstone, &change) {
+                keys.insert(hash, self.new_key(change.key, time));
+            } else {
+                keys.remove(&hash);
+            }
+        }
+        for (hash, key) in &mut keys {
+            match self.keys.remove(hash) {
+                Some(known) => *key = known,
+                None => self.changes.entry(key.folder).or_default().created += 1,
+            }
+        }
+        for gone in mem::replace(&mut self.keys, keys).into_values() {
+            self.note_deleted(gone);
+        }
+        self.advance(Moment { revision, time }, false);
+        self.part = part;
+        Ok(())
     }
 
     /// Searches the revisions of a segment that are new.
@@ -141,106 +182,69 @@ impl DeletionSearch {
     /// # Errors
     /// The segment is damaged.
     pub fn append(&mut self, segment: &Segment<'_>) -> Result<(), SegmentError> {
-        let known = self.revision;
+        let known = self.reached.revision;
         for revision in segment.revisions.iter().filter(|it| it.number > known) {
-            let moment = Moment {
-                revision: revision.number,
-                time: revision.window.arrived,
-            };
+            let time = revision.window.arrived;
             for row in revision.rows() {
                 let (key, value) = row?;
                 if let Ok(change) = KeyValueRef::parse(value) {
-                    self.note(moment, key.is_tombstone, &change);
+                    self.note(time, key.is_tombstone, &change);
                 }
             }
-            self.revision = revision.number;
+            let revision = revision.number;
+            self.advance(Moment { revision, time }, true);
         }
         Ok(())
     }
 
-    fn note(&mut self, moment: Moment, is_removal: bool, change: &KeyValueRef<'_>) {
+    fn new_key(&self, key: &[u8], first_seen: Timestamp) -> Key {
+        let folder = self.hasher.hash_one(self.selector.folder_of(key));
+        Key { folder, first_seen }
+    }
+
+    fn note(&mut self, time: Timestamp, is_removal: bool, change: &KeyValueRef<'_>) {
         if !self.selector.matches(change.key) {
             return;
         }
-        let is_marked = !is_removal && is_marked(change.value);
-        let was_marked = self.marked.set(change.key, is_marked);
-        let was_leased = self.leased.set(change.key, change.lease != 0);
-        if !(is_removal || is_marked) || was_marked || was_leased {
-            return;
+        let hash = self.hasher.hash_one(change.key);
+        if !is_lasting(is_removal, change) {
+            // A key that only gets a lease is still there.
+            let gone = self.keys.remove(&hash).filter(|_| change.lease == 0);
+            gone.into_iter().for_each(|key| self.note_deleted(key));
+        } else if !self.keys.contains_key(&hash) {
+            let key = self.new_key(change.key, time);
+            self.keys.insert(hash, key);
+            self.changes.entry(key.folder).or_default().created += 1;
         }
-        match self.deletions.last_mut() {
-            Some(last) if moment.time.duration_since(last.last_change) <= LONGEST_PAUSE => {
-                last.keys += 1;
-                last.last_change = moment.time;
+    }
+
+    fn note_deleted(&mut self, key: Key) {
+        let change = self.changes.entry(key.folder).or_default();
+        change.deleted += 1;
+        change.oldest = change.oldest.into_iter().chain([key.first_seen]).min();
+    }
+
+    /// Hands the changes that have led to this moment to their folders.
+    fn advance(&mut self, moment: Moment, is_recorded: bool) {
+        let before = mem::replace(&mut self.reached, moment);
+        for (folder, change) in mem::take(&mut self.changes) {
+            let folder = self.folders.entry(folder).or_default();
+            if let Some(oldest) = change.oldest {
+                let deletion = Deletion {
+                    part: self.part,
+                    before: before.revision,
+                    began: if is_recorded { moment } else { before }.time,
+                    ended: moment.time,
+                    keys: change.deleted,
+                    is_recorded,
+                };
+                folder.delete(deletion, moment.time.duration_since(oldest));
             }
-            _ => self.deletions.push(Deletion {
-                began: moment,
-                keys: 1,
-                last_change: moment.time,
-            }),
+            folder.create(change.created);
         }
     }
 
-    /// Returns the deletions, the earliest first.
-    pub fn finish(self) -> Vec<Deletion> {
-        self.deletions
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MARKED: &str =
-        r#"{"metadata": {"uid": "u", "deletionTimestamp": "2026-02-03T04:05:06Z"}}"#;
-
-    /// Each change has its second, its key, and its value or else is a removal. A key that ends with
-    /// `lock` has a lease. Returns the first revision and the number of keys of each deletion.
-    fn deletions(selector: &str, changes: &[(i64, &str, Option<&str>)]) -> Vec<(i64, usize)> {
-        let mut search = DeletionSearch::new(selector.parse().unwrap(), 0);
-        for (revision, (second, key, value)) in (1..).zip(changes) {
-            let change = KeyValueRef {
-                key: key.as_bytes(),
-                value: value.unwrap_or_default().as_bytes(),
-                lease: (value.is_some() && key.ends_with("lock")).into(),
-                create_revision: revision,
-                mod_revision: revision,
-                version: 1,
-            };
-            let time = Timestamp::from_second(*second).unwrap();
-            search.note(Moment { revision, time }, value.is_none(), &change);
-        }
-        let found = search.finish().into_iter();
-        found.map(|it| (it.began.revision, it.keys)).collect()
-    }
-
-    #[test]
-    fn a_namespace_is_lost_from_its_mark_on_however_long_its_removal_takes() {
-        let key = "/registry/namespaces/shop";
-        let changes = [
-            (0, key, Some("{}")),
-            (1, "/registry/namespaces/shop-2", None),
-            (100, key, Some(MARKED)),
-            (101, "/registry/pods/shop/a", None),
-            (400, key, Some(MARKED)),
-            (900, key, None),
-        ];
-        assert_eq!(deletions("namespace/shop", &changes), [(3, 1)]);
-        assert_eq!(deletions("ns/shop", &changes[..3]), [(3, 1)]);
-        assert_eq!(deletions("ns/shop", &changes[..2]), []);
-    }
-
-    #[test]
-    fn keys_that_go_one_after_the_other_are_one_deletion_and_locks_are_none() {
-        let changes = [
-            (0, "/app/old", None),
-            (500, "/app/a", None),
-            (550, "/app/b", None),
-            (600, "/app/c", None),
-            (601, "/other", None),
-            (800, "/app/lock", Some("")),
-            (810, "/app/lock", None),
-        ];
-        assert_eq!(deletions("/app/", &changes), [(1, 1), (2, 3)]);
+    pub fn finish(self) -> Deletions {
+        Deletions::of(self.folders.into_values())
     }
 }

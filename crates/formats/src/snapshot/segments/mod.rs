@@ -24,9 +24,10 @@ mod typed_time;
 pub use build::{Appended, BuildError, History};
 pub use checkpoint::{Checkpoint, Settings};
 pub use choose::{At, Choice, Stop, choose};
-pub use deletion::{Deletion, DeletionSearch, KeySelector};
+pub use deletion::{Deletion, DeletionSearch, Deletions, KeySelector};
 pub use format::{
     Changes, MAX_SEGMENT_BYTES, Position, Segment, SegmentError, SegmentWriter, Window,
 };
 pub use name::{ListedSegment, ListedTimeline, SEGMENTS, SegmentName, TimelineName};
 pub use periods::{Base, Gap, Moment, Period, Retained, gaps, periods, retain, retain_by_period};
+pub use typed_time::FindZone;
