@@ -40,6 +40,11 @@ pub(crate) fn killed_at_every_step(cluster: &Cluster, words: &[&str]) -> BTreeSe
 
 /// The same for any way to start etcdha.
 pub(crate) fn run_with_kills(etcdha: impl Fn() -> Command) -> BTreeSet<String> {
+    run_with_kills_until(0, etcdha)
+}
+
+/// Like [`run_with_kills`], for a command whose last run ends with this exit code.
+pub(crate) fn run_with_kills_until(code: i32, etcdha: impl Fn() -> Command) -> BTreeSet<String> {
     let mut killed_at = BTreeSet::new();
     loop {
         let mut run = Run::of(etcdha(), TIMEOUT);
@@ -54,7 +59,7 @@ pub(crate) fn run_with_kills(etcdha: impl Fn() -> Command) -> BTreeSet<String> {
         }
         if !is_killed {
             let (status, text) = run.end();
-            assert_eq!(status.code(), Some(0), "{text}");
+            assert_eq!(status.code(), Some(code), "{text}");
             return killed_at;
         }
         run.kill();

@@ -36,7 +36,8 @@ use crate::cli::{cluster_source, etcd, secrets};
 ///   $ etcdha certs enable-tls
 ///   $ etcdha certs enable-tls --close-plain
 ///
-/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
+/// Exit codes: 0 only TLS is served, 1 failed and undone, 3 refused, 4 partly applied, 5 plain HTTP
+/// is still served
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct EnableTlsArgs {
@@ -64,13 +65,9 @@ pub(super) struct EnableTlsArgs {
 pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> Outcome {
     let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
     if args.close_plain && !file.checked.spec.etcd.peer_tls {
-        return Err(CliError::usage(
-            "--close-plain is the second step, and etcd.peerTls is still false",
-        )
-        .fix(format!(
-            "first: {}",
-            WorkflowRequest::EnableTls { close_plain: false }
-        )));
+        let what = "--close-plain is the second step, and etcd.peerTls is still false";
+        let first = WorkflowRequest::EnableTls { close_plain: false };
+        return Err(CliError::usage(what).fix(format!("first: {first}")));
     }
     let mut spec = absolute(with_files_in_use(cluster_source::connect(
         file.checked.spec,
@@ -132,18 +129,24 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
             },
             unneeded: "the members have TLS",
         };
-        if let Changed::Applied(_) = change.run_and_report(context, results, output).await? {
-            output.note(next_step(args.close_plain, observed.can_serve_both()));
+        let changed = change.run_and_report(context, results, output).await?;
+        if args.close_plain || args.change.dry_run || !observed.has_plain_port() {
+            if let Changed::Applied(_) = changed {
+                output.note(format!("Next: {}", Query::Status));
+            }
+            return Ok(ExitCode::Done);
         }
-        Ok(ExitCode::Done)
+        // This run has done its part, so it must not block the next one.
+        session.run.succeeded();
+        output.warn("etcd still lets in anyone who reaches its port without TLS");
+        output.note(next_step(observed.can_serve_both()));
+        Ok(ExitCode::Problems)
     })?
 }
 
-fn next_step(is_plain_closed: bool, can_serve_both: bool) -> String {
+fn next_step(can_serve_both: bool) -> String {
     let close = WorkflowRequest::EnableTls { close_plain: true };
-    if is_plain_closed {
-        format!("Next: {}", Query::Status)
-    } else if can_serve_both {
+    if can_serve_both {
         format!("Next: move the clients to https, then {close}")
     } else {
         format!("Next: {close}, and then move the clients to https")

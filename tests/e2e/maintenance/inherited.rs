@@ -68,7 +68,7 @@ fn enabling_tls_checks_flags_and_cluster_file_first_and_edits_a_file_of_another_
     assert!(!hosts.file("pki").exists());
 
     chown(&file, Some(operator), None).unwrap();
-    etcdha(hosts, 0, command);
+    assert_has(&etcdha(hosts, 5, command), "--close-plain");
     assert_has(&fs::read_to_string(&file).unwrap(), "peerTls: true");
     let edited = fs::metadata(&file).unwrap();
     assert_eq!((edited.uid(), edited.mode() & 0o777), (operator, 0o644));

@@ -5,7 +5,7 @@ use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig, verify};
 use super::fixture::{Installed, NAMES, assert_has, etcdha, shell};
 use super::layouts::Layout;
 use crate::guide::{Guide, words};
-use crate::member_remove::run_with_kills;
+use crate::member_remove::run_with_kills_until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn on_an_old_release() {
@@ -44,13 +44,15 @@ async fn switch(cluster: &Installed) {
     let writer = Writer::start(config).await.unwrap();
     let page = Guide::read("start/existing-etcd.md");
     let enable = page.confirmed("certs enable-tls");
-    let killed_at = run_with_kills(|| hosts.etcdha(&words(&enable)));
+    let killed_at = run_with_kills_until(5, || hosts.etcdha(&words(&enable)));
     assert!(killed_at.len() > 8, "{killed_at:?}");
     let acked = writer.stop().acked;
     assert!(!acked.is_empty());
     verify::acked(&plain, None, &acked).await.unwrap();
 
+    assert_has(&etcdha(hosts, 5, &enable), "--close-plain");
     etcdha(hosts, 0, &page.confirmed("certs enable-tls --close-plain"));
+    etcdha(hosts, 0, &enable);
     assert_has(
         &etcdha(hosts, 0, "certs enable-tls --close-plain"),
         "Nothing to do",

@@ -102,6 +102,13 @@ impl Facts {
         })
     }
 
+    /// Whether a member listens for clients without TLS, other than on its loopback address.
+    pub fn has_plain_port(&self) -> bool {
+        let setups = self.members.iter().map(|member| &member.setup);
+        let mut urls = setups.flat_map(|setup| setup.urls("listen-client-urls"));
+        urls.any(|url| url.scheme == Scheme::Http && !url.host.is_loopback())
+    }
+
     /// Whether clients can use TLS before the last round. If etcd 3.4.23 is to serve both ways on one
     /// port, some of its starts leave the plain side broken. 3.5.16 is the oldest release that was seen
     /// to work.
