@@ -20,7 +20,8 @@ use super::session::Session;
 ///
 /// Any master that can be reached signs a new key. The kubeconfig uses the proxies or your load
 /// balancer if the cluster file has one, and has a context for each master. The first that is ready
-/// is the current one. It is JSON, whatever --output says. Kubernetes can't revoke it.
+/// is the current one. It is JSON, whatever --output says. Kubernetes can't revoke it, so it
+/// is valid for only 30 days; run this again for a new one.
 ///
 /// Examples:
 ///   $ etcdha kubeconfig --out ~/.kube/prod
@@ -43,7 +44,7 @@ pub(super) struct KubeconfigArgs {
     force: bool,
 
     /// How long its certificate is valid
-    #[arg(long, value_name = "DURATION", default_value = "1y", value_parser = parse_validity,
+    #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = parse_validity,
         help_heading = "Behaviour")]
     validity: SignedDuration,
 
