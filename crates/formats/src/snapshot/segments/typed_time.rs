@@ -45,7 +45,9 @@ type Parsed<T> = Result<T, &'static str>;
 pub(super) fn parse(text: &str, now: &Zoned, find_zone: FindZone<'_>) -> Parsed<Timestamp> {
     let text = text.trim().to_ascii_uppercase();
     if let Some(seconds) = text.strip_prefix('@') {
-        return Timestamp::strptime("%s%.f", seconds).map_err(|_| UNKNOWN);
+        let is_decimal = seconds.splitn(2, '.').all(is_number);
+        let since_1970 = format!("{seconds}s").parse().ok().filter(|_| is_decimal);
+        return Timestamp::from_duration(since_1970.ok_or(UNKNOWN)?).map_err(|_| UNKNOWN);
     }
     // jiff would also take 14:05:30 for a duration.
     if !text.contains(':') || text.ends_with(" AGO") {

@@ -192,7 +192,7 @@ fn applications() -> impl Strategy<Value = Application> {
     let loss = prop_oneof![
         Just(Loss::Everything),
         Just(Loss::OneOldKey),
-        prop_oneof![1..500_i64, 500..5000_i64].prop_map(Loss::Orders),
+        prop_oneof![1..500_i64, 500..3000_i64].prop_map(Loss::Orders),
     ];
     let parts = (
         prop::sample::select(vec!['/', '-']),

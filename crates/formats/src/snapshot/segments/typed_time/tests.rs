@@ -119,6 +119,7 @@ fn a_text_with_several_meanings_or_none_gets_its_reason() {
     for (text, reason) in [
         ("", UNKNOWN),
         ("@", UNKNOWN),
+        ("@5m3", UNKNOWN),
         ("soon", UNKNOWN),
         ("yesterday", UNKNOWN),
         ("2027-01-02", UNKNOWN),
