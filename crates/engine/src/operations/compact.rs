@@ -18,11 +18,17 @@ impl Operation for Compact {
     ) -> Result<Outcome, StepError> {
         let access = context.access()?;
         let view = observe_settled(access).await?;
+        let revision = match self.revision {
+            Self::CURRENT => view.revision(),
+            revision => Some(Revision(revision)),
+        };
+        let unknown = || StepError::Missing("no member reports its revision".to_owned());
+        let revision = revision.ok_or_else(unknown)?;
         // One request reaches all members, but only the one that is asked waits for its own work.
         for url in view.live_endpoints() {
             Connection::open(&url, access)
                 .await?
-                .compact(Revision(self.revision))
+                .compact(revision)
                 .await?;
         }
         if !view.is_full() {
@@ -37,6 +43,10 @@ impl Operation for Compact {
     async fn undo(&self, context: &Context, _: &str, _: &Outcome) -> Result<(), StepError> {
         let access = context.access()?;
         let connection = Connection::to_any(&access.endpoints, access).await?;
+        if self.revision == Self::CURRENT {
+            let why = "the compaction may have taken effect";
+            return Err(StepError::Missing(why.to_owned()));
+        }
         if connection.is_compacted_to(Revision(self.revision)).await? {
             return Err(StepError::Missing(
                 "the compaction has taken effect".to_owned(),

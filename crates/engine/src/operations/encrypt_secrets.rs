@@ -33,6 +33,10 @@ impl Operation for EncryptSecrets {
             ));
             files::write_new(&path, text.as_bytes(), MODE)?;
         }
+        if self.ends_clear_text() {
+            let mark = context.path(on, &Self::history_mark(&self.path))?;
+            files::write_atomic(mark, b"", MODE)?;
+        }
         if self.encrypts {
             let found = Zeroizing::new(files::read(&path)?);
             let edited = with_identity_last(&String::from_utf8_lossy(&found));

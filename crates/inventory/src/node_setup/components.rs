@@ -1,6 +1,6 @@
 //! The apiserver, the controller manager and the scheduler of a master.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -51,6 +51,8 @@ pub struct SecretsEncryption {
     pub damage: Option<String>,
     /// True if etcd was seen to have no Secret in clear text.
     pub is_complete: bool,
+    /// The masters with the mark that etcd's history may still have some.
+    pub with_history_mark: BTreeSet<NodeName>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,13 @@
 //! The effect of steps on the settings of the apiservers, controller managers and schedulers.
 
+use std::path::Path;
+
 use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::{ConfiguredComponent, EncryptionState, FoundFile};
 use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_model::{ApiserverSpec, NodeName};
 use etcdha_steps::{
-    ChangeComponent, CopyFromMaster, EncryptSecrets, ProveComponent, RecordSettings,
+    ChangeComponent, CopyFromMaster, EncryptSecrets, ProveComponent, RecordSettings, Target,
 };
 
 pub(super) fn record(inventory: &mut Inventory, record: &RecordSettings) {
@@ -65,6 +67,18 @@ pub(super) fn encrypt(inventory: &mut Inventory, on: Option<&NodeName>, step: &E
             EncryptionState::Decrypts
         };
         settings.encryption.masters.insert(on.clone(), state);
+        let marked = step.ends_clear_text().then(|| on.clone());
+        settings.encryption.with_history_mark.extend(marked);
+    }
+}
+
+pub(super) fn remove_history_mark(inventory: &mut Inventory, on: &Target, path: &Path) {
+    let mark = EncryptSecrets::history_mark(ApiserverSpec::ENCRYPTION_FILE.as_ref());
+    if let Some(settings) = inventory.node_setup.components.known_mut()
+        && path.ends_with(mark)
+    {
+        let marked = &mut settings.encryption.with_history_mark;
+        marked.retain(|name| Target::from(name) != *on);
     }
 }
 

@@ -11,13 +11,21 @@ use crate::Reversibility;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Compact {
-    /// The oldest revision that stays readable.
+    /// The oldest revision that stays readable, or [`Compact::CURRENT`].
     pub revision: i64,
+}
+
+impl Compact {
+    /// Stands for the revision that the cluster has when the step runs.
+    pub const CURRENT: i64 = i64::MAX;
 }
 
 impl fmt::Display for Compact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "compact to revision {}", self.revision)
+        match self.revision {
+            Self::CURRENT => f.write_str("compact to the current revision"),
+            revision => write!(f, "compact to revision {revision}"),
+        }
     }
 }
 

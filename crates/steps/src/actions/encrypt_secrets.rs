@@ -1,7 +1,7 @@
 //! Creates a master's encryption configuration with a new key, or lets that key encrypt.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,20 @@ pub struct EncryptSecrets {
     pub creates: bool,
     /// True if the key encrypts afterwards. Otherwise a new one only decrypts.
     pub encrypts: bool,
+}
+
+impl EncryptSecrets {
+    /// Returns the empty file beside a configuration which says that etcd's history and free pages
+    /// may still have Secrets in clear text. etcd can't be asked for that, so a run that is killed
+    /// before it has dropped them leaves this mark for the next one.
+    pub fn history_mark(configuration: &Path) -> PathBuf {
+        configuration.with_added_extension("etcdha-pending")
+    }
+
+    /// True if Secrets were stored in clear text until this step, which then leaves the mark.
+    pub fn ends_clear_text(&self) -> bool {
+        self.encrypts && !self.creates
+    }
 }
 
 impl fmt::Display for EncryptSecrets {

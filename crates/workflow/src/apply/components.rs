@@ -7,7 +7,7 @@ use etcdha_clients::apiserver::ApiError;
 use etcdha_host::{parallel_map, program, stat};
 use etcdha_inventory::node_setup::{ComponentSettings, ConfiguredComponent};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
-use etcdha_inventory::{Fact, Inventory};
+use etcdha_inventory::{Fact, Inventory, Part};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::kubernetes::config_map_path;
 use etcdha_planner::commands::apply::components::{is_restart_due, without_deleted_flags};
@@ -50,12 +50,10 @@ pub(super) async fn add(
     settings.encryption = Box::pin(super::encryption::observe(request, &settings)).await?;
     let planning = request.planning();
     if is_restart_due(&planning, facts, &settings)? && !planning.no_restart {
-        let parts = [
-            &order::NEEDS[..],
-            &Surroundings::NEEDS,
-            &[etcdha_inventory::Part::Rotation],
-        ]
-        .concat();
+        let mut parts = [&order::NEEDS[..], &Surroundings::NEEDS, &[Part::Rotation]].concat();
+        // A member needs free space to be defragmented.
+        let may_defragment = request.spec.apiserver.encrypt_secrets;
+        parts.extend(may_defragment.then_some(Part::DataDirectories));
         *inventory = request.with_members(inventory.clone(), &parts, &request.etcd()?)?;
     }
     inventory.node_setup.components = if settings.found.is_empty() {

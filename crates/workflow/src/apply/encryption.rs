@@ -4,6 +4,7 @@ use etcdha_clients::etcd::Connection;
 use etcdha_inventory::node_setup::{ComponentSettings, EncryptionState, SecretsEncryption};
 use etcdha_manifest::encryption_config::EncryptionConfig;
 use etcdha_manifest::kubeadm::component::Component;
+use etcdha_steps::EncryptSecrets;
 use zeroize::Zeroizing;
 
 use super::ApplyRequest;
@@ -49,6 +50,9 @@ pub(super) async fn observe(
         }
         if config.encrypted_resources().is_empty() {
             state = EncryptionState::Decrypts;
+        }
+        if node.read(&EncryptSecrets::history_mark(&path))?.is_some() {
+            encryption.with_history_mark.insert(node.name.clone());
         }
         encryption.masters.insert(node.name, state);
         let named = found

@@ -351,6 +351,7 @@ fn new_snapshot_has_mark(masters: &Masters, name: &str) -> bool {
 /// Returns the name of the key.
 fn switch_encryption_on(masters: &Masters) -> String {
     assert!(!stored_secret(masters).starts_with("k8s:enc:"));
+    assert!(new_snapshot_has_mark(masters, "in-clear-text.db"));
     edit(
         masters,
         "etcdha.yaml",
@@ -362,11 +363,6 @@ fn switch_encryption_on(masters: &Masters) -> String {
         &said,
         "Earlier backups still have the Secrets in clear text",
     );
-    assert!(new_snapshot_has_mark(masters, "with-history.db"));
-    for advised in ["etcd compact --keep-revisions 0", "etcd defrag --force"] {
-        assert_has(&said, &format!("etcdha {advised}"));
-        etcdha(masters, 0, &format!("{advised} --yes"));
-    }
     assert!(!new_snapshot_has_mark(masters, "without-history.db"));
     assert_has(&etcdha(masters, 0, "apply"), "Nothing to do");
     stored_secret(masters)

@@ -2,6 +2,8 @@
 //!
 //! First every master gets a key that only decrypts, and its apiserver restarts with the flag, as for any
 //! other setting. In a second round the key encrypts, and then the existing Secrets are written again.
+//! Their former values stay in etcd's history and free pages, and so in every new backup, until a
+//! compaction and a defragmentation drop them.
 //!
 //! Invariant: no apiserver encrypts before all of them run with the key.
 
@@ -10,19 +12,20 @@ use std::path::Path;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::{ComponentSettings, ConfiguredComponent, EncryptionState};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{ApiserverSpec, ClusterSpec, NodeName, Refusal, RefusalId, advice};
+use etcdha_model::{ApiserverSpec, ClusterSpec, NodeName, Refusal, RefusalId, Sha256, advice, hex};
 use etcdha_steps::{
-    Action, CopyFromMaster, EncryptSecrets, Plan, ProveComponent, RestartProgram, RewriteEncrypted,
-    Serves, Starter, Step,
+    Action, Compact, CopyFromMaster, EncryptSecrets, Plan, ProveComponent, RemoveFile,
+    RestartProgram, RewriteEncrypted, Serves, Starter, Step, Target,
 };
 
 use super::START_TIMEOUT;
-use crate::Planning;
 use crate::commands::apply::masters::pod_of;
+use crate::commands::defrag;
 use crate::guards::known::{not_collected, require, require_cluster, require_nodes};
 use crate::guards::rotation::ensure_no_rotation_of_kubernetes;
-use crate::request::{Compaction, NodesRequest, Request, WorkflowRequest};
-use crate::rolling::{Rolling, Situation, Surroundings, controller_manager};
+use crate::request::{NodesRequest, WorkflowRequest};
+use crate::rolling::{Rolling, RollingCluster, Situation, Surroundings, controller_manager};
+use crate::{Options, Planning};
 
 const FLAG: &str = ApiserverSpec::ENCRYPTION_FLAG;
 
@@ -131,7 +134,8 @@ pub(super) fn is_due(spec: &ClusterSpec, settings: &ComponentSettings) -> bool {
         .masters
         .values()
         .all(|state| *state == EncryptionState::Encrypts);
-    spec.apiserver.encrypt_secrets && !(is_loaded && encryption.is_complete)
+    let is_done = is_loaded && encryption.is_complete && encryption.with_history_mark.is_empty();
+    spec.apiserver.encrypt_secrets && !is_done
 }
 
 /// Plans the second round of restarts, and the rewriting.
@@ -229,17 +233,48 @@ fn switch_on(
         &facts.source,
         Action::RewriteEncrypted(Box::new(rewrite)),
     ));
+    drop_history(request, inventory, &mut plan)?;
+    for name in apiservers(settings).map(|found| &found.facts.node) {
+        let remove = RemoveFile {
+            what: "the mark of an unfinished encryption".to_owned(),
+            path: EncryptSecrets::history_mark(path),
+            mode: 0o600,
+            sha256: hex(&Sha256::digest(b"")),
+        };
+        plan.steps.push(Step::new(name, Action::RemoveFile(remove)));
+    }
     plan.differences
-        .push("All Secrets are encrypted in etcd.".to_owned());
-    plan.notes.push(format!(
-        "Earlier backups still have the Secrets in clear text. So does etcd's history, and with it every new backup, until you \
-         run {} and then {}",
-        Request::Compact(Compaction::Keep(0)),
-        Request::Defragment { names: Vec::new(), always: true }
-    ));
+        .push("All Secrets are encrypted in etcd, and its history is dropped.".to_owned());
+    plan.notes
+        .push("Earlier backups still have the Secrets in clear text.".to_owned());
     plan.notes.push(format!(
         "Later backups are useless without {}, which only a backup with a recipient includes.",
         path.display()
     ));
     Ok(plan)
+}
+
+/// Adds the steps that take the former values of the Secrets out of every member's database.
+fn drop_history(
+    request: &Planning<NodesRequest>,
+    inventory: &Inventory,
+    plan: &mut Plan,
+) -> Result<(), Refusal> {
+    let options = Options {
+        allow_quorum_risk: request.allows_pause,
+        is_reviewed: request.is_reviewed,
+        wait_seconds: request.wait_seconds,
+        interrupted: None,
+    };
+    let turns = defrag::plan(&RollingCluster::of(inventory, &options)?, &[], true)?;
+    let revision = Compact::CURRENT;
+    let compact = Action::Compact(Compact { revision });
+    plan.steps.push(Step::new(Target::Cluster, compact));
+    plan.steps.extend(turns.steps);
+    for note in turns.notes {
+        if !plan.notes.contains(&note) {
+            plan.notes.push(note);
+        }
+    }
+    Ok(())
 }

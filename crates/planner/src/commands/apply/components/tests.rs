@@ -348,10 +348,14 @@ fn no_apiserver_encrypts_before_all_have_the_key_wherever_a_run_is_killed() {
             }
         }
         assert_eq!(keys, 1, "killed after {done} steps");
-        assert!(matches!(
-            steps.last().unwrap().action,
-            Action::RewriteEncrypted(_)
-        ));
+        // Each member drops its free pages after the last compaction, which follows the last rewrite.
+        let last = |is_it: fn(&Action) -> bool| steps.iter().rposition(|it| is_it(&it.action));
+        let rewrite = last(|it| matches!(it, Action::RewriteEncrypted(_))).unwrap();
+        let compaction = last(|it| matches!(it, Action::Compact(_))).unwrap();
+        let later = steps[compaction..].iter();
+        let defragmented = later.filter(|it| matches!(it.action, Action::Defragment(_)));
+        assert!(rewrite < compaction, "killed after {done} steps");
+        assert_eq!(defragmented.count(), 3, "killed after {done} steps");
         assert_eq!(encryption_steps(&request, &predict(stock(), &steps)), []);
     }
 }
