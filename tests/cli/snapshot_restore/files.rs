@@ -3,8 +3,11 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 
+use etcdha_engine::store_receipt;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::current_revision;
+use etcdha_workflow::receipts::store::list;
+use jiff::SignedDuration;
 
 use super::{THREE, data, names, sandbox};
 use crate::harness::expect;
@@ -85,6 +88,21 @@ fn a_second_run_changes_nothing_and_undo_reverts_it() {
     expect(0, sandbox.run("undo --yes"));
     assert_eq!(names(&sandbox), [""; 0]);
     expect(0, sandbox.run(&bumped));
+}
+
+#[test]
+fn undo_takes_the_last_run_although_an_earlier_one_had_a_fast_clock() {
+    let sandbox = sandbox("etcd-3.5-auth.snapshot.db");
+    let restore = |dir| sandbox.run(&format!("snapshot restore s.db --yes --data-dir {dir}"));
+    expect(0, restore("first"));
+    let receipts = sandbox.path().join("state/receipts");
+    let mut earlier = list(&receipts).unwrap().remove(0);
+    earlier.receipt.started_at += SignedDuration::from_hours(2);
+    fs::remove_file(&earlier.path).unwrap();
+    store_receipt(&earlier.receipt, receipts.join(earlier.receipt.file_name())).unwrap();
+    expect(0, restore("second"));
+    expect(0, sandbox.run("undo --yes"));
+    assert_eq!(names(&sandbox), ["first"]);
 }
 
 #[test]
