@@ -1,4 +1,4 @@
-//! Revocation lists, checked with openssl.
+//! Revocation lists, checked with openssl. No member can be asked here, so each revocation ends with 5.
 
 use crate::certs_offline::make_ca;
 use crate::harness::{Sandbox, expect};
@@ -35,13 +35,14 @@ fn a_list_grows_and_openssl_honours_it() {
     assert!(dry.stdout.contains("with list 1 in"), "{}", dry.stdout);
     assert!(!sandbox.path().join("pki/etcd/ca.crl").exists());
     expect(2, sandbox.run(&args));
-    let run = expect(0, sandbox.run(&format!("{args} --yes")));
+    let run = expect(5, sandbox.run(&format!("{args} --yes")));
     assert!(
         run.stdout.contains("list 1, 1 revoked, next update"),
         "{}",
         run.stdout
     );
     assert!(!run.stdout.contains("cRLSign"), "{}", run.stdout);
+    assert!(run.stderr.contains("no cluster file"), "{}", run.stderr);
 
     let verify = "crl -verify -noout -CAfile pki/etcd/ca.crt";
     openssl_ok(
@@ -57,7 +58,7 @@ fn a_list_grows_and_openssl_honours_it() {
 
     // Revoking is idempotent.
     let list = std::fs::read(sandbox.path().join("pki/etcd/ca.crl")).unwrap();
-    let run = expect(0, sandbox.run(&args));
+    let run = expect(5, sandbox.run(&args));
     assert!(run.stdout.contains("listed"), "{}", run.stdout);
     let same = std::fs::read(sandbox.path().join("pki/etcd/ca.crl")).unwrap();
     assert_eq!(list, same);
@@ -65,10 +66,10 @@ fn a_list_grows_and_openssl_honours_it() {
     // A lost PEM copy is rewritten, and revoking by serial number keeps the earlier entries.
     let number = serial(&sandbox, &second);
     std::fs::remove_file(sandbox.path().join("pki/ca.crl.pem")).unwrap();
-    expect(0, sandbox.run(&format!("{args} --yes")));
+    expect(5, sandbox.run(&format!("{args} --yes")));
     assert!(!is_accepted(&first) && is_accepted(&second));
     let args = format!("certs revoke --serial {number} --pem pki/ca.crl.pem --yes -o json");
-    let run = expect(0, sandbox.run(&args));
+    let run = expect(5, sandbox.run(&args));
     let json: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
     assert_eq!(
         (json["number"].as_str(), json["entries"].as_u64()),
@@ -77,7 +78,7 @@ fn a_list_grows_and_openssl_honours_it() {
     assert!(!is_accepted(&first) && !is_accepted(&second) && is_accepted(&other));
 
     let run = expect(
-        0,
+        5,
         sandbox.run("certs revoke --refresh --lifetime 240h --yes"),
     );
     assert!(run.stdout.contains("list 3, 2 revoked"), "{}", run.stdout);
@@ -92,7 +93,7 @@ fn a_kubeadm_ca_signs_lists_with_a_crl_sign_warning() {
     let sandbox = Sandbox::with_state();
     make_ca(&sandbox);
     let args = format!("certs revoke --serial 0abc {KUBEADM_CA} --yes");
-    let run = expect(0, sandbox.run(&args));
+    let run = expect(5, sandbox.run(&args));
     assert!(run.stdout.contains("lacks cRLSign"), "{}", run.stdout);
     openssl_ok(
         &sandbox,
@@ -135,7 +136,7 @@ fn bad_input_is_one_clear_error() {
     }
     assert!(!sandbox.path().join("pki/etcd/ca.crl").exists());
 
-    expect(0, sandbox.run("certs revoke --serial 1 --yes"));
+    expect(5, sandbox.run("certs revoke --serial 1 --yes"));
     let other = format!("certs revoke --serial 2 --crl pki/etcd/ca.crl {KUBEADM_CA} --yes");
     let run = expect(2, sandbox.run(&other));
     assert!(

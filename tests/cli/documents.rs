@@ -100,7 +100,7 @@ fn documents_have_the_shape_that_programs_know() {
         (0, "certs check pki/nodes/m1 --member m1=10.0.0.11"),
         (0, "certs csr --member m2=10.0.0.12"),
         (0, "certs sign pki/nodes/m2/etcd/server.csr --yes"),
-        (0, "certs revoke pki/nodes/m1/etcd/server.crt --yes"),
+        (5, "certs revoke pki/nodes/m1/etcd/server.crt --yes"),
         (0, "snapshot list backups"),
         (0, "snapshot status backups/s.db"),
         (0, "snapshot verify backups/s.db"),

@@ -20,7 +20,7 @@ const REINSTALL: &str = "systemctl disable --now etcd
     systemctl daemon-reload; userdel etcd";
 
 /// Boots the hosts, and gives the operator etcd and etcdctl as a download would.
-fn empty_hosts(names: &[&str]) -> Masters {
+pub(crate) fn empty_hosts(names: &[&str]) -> Masters {
     let configs = names.iter().map(|name| HostConfig::workstation(name));
     let hosts = Masters::booted(configs.fold(BedConfig::new(PROGRAM), BedConfig::host));
     let binaries = Binaries::find();
@@ -93,8 +93,8 @@ fn three_empty_hosts_become_a_cluster_that_outlives_the_host_of_its_ca() {
     edit(
         hosts,
         "etcdha.yaml",
-        "\netcd:\n",
-        "\netcd:\n  extraArgs: [{name: max-wals, value: '7'}]\n",
+        "\n  extraArgs: [",
+        "\n  extraArgs: [{name: max-wals, value: '7'}, ",
     );
     etcdha(hosts, 0, "apply --yes");
     shell(
@@ -192,8 +192,8 @@ fn a_restore_onto_reinstalled_hosts_that_is_killed_in_every_step_is_finished() {
 fn an_interrupted_change_does_not_let_reinstalled_hosts_start_an_empty_cluster() {
     let hosts = &empty_hosts(&NAMES);
     let issued = create_and_back_up(hosts);
-    let setting = "\netcd:\n  extraArgs: [{name: max-wals, value: '7'}]\n";
-    edit(hosts, "etcdha.yaml", "\netcd:\n", setting);
+    let setting = "\n  extraArgs: [{name: max-wals, value: '7'}, ";
+    edit(hosts, "etcdha.yaml", "\n  extraArgs: [", setting);
     let mut change = hosts.start(&["apply", "--yes", "--verbose"]);
     change.wait_for(false, &["restart"]);
     change.kill();

@@ -12,6 +12,7 @@ use etcdha_steps::certificate_file::Chain;
 use etcdha_steps::{NewKey, Starter, Step};
 use jiff::{SignedDuration, Timestamp};
 
+use crate::revocation_lists::RevocationLists;
 use crate::{Certificates, EtcdSetup, Expiring, Expiry, Fact};
 
 /// New certificates are valid from this long ago, so clocks may differ by less.
@@ -34,6 +35,20 @@ pub struct CertificateFiles {
     pub files: Vec<CertificateFile>,
     /// The nodes whose hosts can't be read.
     pub unreachable: Vec<NodeName>,
+    /// The applications that have a certificate from `certs gen --client`, unless that is revoked.
+    pub applications: Vec<Application>,
+    pub lists: RevocationLists,
+}
+
+/// An application whose certificate is on the operator's machine.
+#[derive(Clone, Debug)]
+pub struct Application {
+    pub name: String,
+    /// The path of its certificate.
+    pub cert: PathBuf,
+    /// Why the members don't accept that. Its files are then not among those of the cluster, so that
+    /// a forgotten application stops no renewal.
+    pub problem: Option<String>,
 }
 
 /// A PEM file or a kubeconfig.
@@ -87,6 +102,18 @@ impl CertificateFiles {
         self.files.iter().flat_map(CertificateFile::certificates)
     }
 
+    /// Returns the application whose certificate this is.
+    pub fn application_of(&self, file: &CertificateFile) -> Option<&Application> {
+        let mut all = self.applications.iter();
+        all.find(|application| application.cert == file.shown)
+    }
+
+    /// The applications that the members accept.
+    pub fn accepted_applications(&self) -> impl Iterator<Item = &Application> {
+        let all = self.applications.iter();
+        all.filter(|application| application.problem.is_none())
+    }
+
     /// Returns true if another file has a later copy of this CA.
     pub fn has_renewed(&self, ca: &CertificateFacts) -> bool {
         let mut all = self.certificates();
@@ -118,6 +145,7 @@ impl CertificateFiles {
                 .filter(|found| !self.is_cross_certificate(file, found));
             let first = needed.min_by_key(|found| found.not_after)?;
             let kind = match (first.is_ca(), file.is_for_etcd) {
+                (false, _) if self.application_of(file).is_some() => Expiring::Other,
                 (false, true) => Expiring::LeafOfEtcd,
                 (false, false) => Expiring::LeafOfKubernetes,
                 _ if self.has_renewed(first) => Expiring::OutdatedCopy,

@@ -63,7 +63,8 @@ pub enum Expiring {
     Root,
     /// A CA of which another file has a renewed copy.
     OutdatedCopy,
-    /// An intermediate CA, which only its issuer can renew.
+    /// One that takes a person: an intermediate CA, which only its issuer can renew, or the certificate
+    /// of an application, which has to be given the new one.
     #[default]
     Other,
 }

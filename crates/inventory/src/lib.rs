@@ -47,6 +47,7 @@ pub mod remains;
 pub mod repairing;
 pub mod repointing;
 pub mod restoring;
+pub mod revocation_lists;
 mod runs;
 mod saved;
 pub mod supervisor;

@@ -48,6 +48,7 @@ refusal_ids! {
     CaRotating "ca-rotating",
     CaUnusable "ca-unusable",
     CareRuns "care-runs",
+    CertificateInUse "certificate-in-use",
     CertificateInvalid "certificate-invalid",
     CertificateUnreadable "certificate-unreadable",
     CertificatesExpired "certificates-expired",

@@ -198,7 +198,7 @@ pub struct Revocation {
     pub invalid_since: Option<Timestamp>,
 }
 
-/// A revocation list that was verified against its CA.
+/// A revocation list that can be extended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevocationList {
     der: Vec<u8>,
@@ -218,22 +218,17 @@ impl RevocationList {
 
     /// Reads a list, PEM or DER, and verifies that `authority` issued it.
     pub fn from_bytes(file: &[u8], authority: &CertificateAuthority) -> Result<Self, CrlError> {
-        if !file.starts_with(&[super::der::SEQUENCE]) {
-            let blocks = pem_blocks(file)?;
-            let Some(list) = blocks.iter().find(|block| block.label == "X509 CRL") else {
-                let labels: Vec<&str> = blocks.iter().map(|block| block.label.as_str()).collect();
-                let found = labels.join(", ");
-                return Err(CrlError::NoList { found });
-            };
-            return Self::from_der(&list.contents, authority);
-        }
-        Self::from_der(file, authority)
+        Self::from_der(&der_in(file)?, authority)
+    }
+
+    /// Reads a list as etcd does, whoever has signed it. A member's list outlasts a rotation of its CA.
+    pub fn unverified(file: &[u8]) -> Result<Self, CrlError> {
+        Self::of(CrlFacts::from_der(&der_in(file)?).map_err(malformed)?)
     }
 
     fn from_der(bytes: &[u8], authority: &CertificateAuthority) -> Result<Self, CrlError> {
-        let malformed = |reason: String| CrlError::Malformed { reason };
-        let signed = Signed::from_der(bytes).map_err(|error| malformed(error.to_string()))?;
-        let list = CrlFacts::from_der(bytes).map_err(|error| malformed(error.to_string()))?;
+        let signed = Signed::from_der(bytes).map_err(malformed)?;
+        let list = CrlFacts::from_der(bytes).map_err(malformed)?;
         if list.issuer.der != authority.subject().as_der() {
             return Err(CrlError::OtherIssuer {
                 found: list.issuer.text,
@@ -245,6 +240,10 @@ impl RevocationList {
                 subject: authority.subject().to_string(),
             });
         }
+        Self::of(list)
+    }
+
+    fn of(list: CrlFacts) -> Result<Self, CrlError> {
         if let Some(oid) = list.other_extension {
             return Err(CrlError::Extension { oid });
         }
@@ -259,8 +258,7 @@ impl RevocationList {
         });
         Ok(Self {
             der: list.der,
-            number: number
-                .map_err(|_| malformed("its number has more than 16 bytes".to_owned()))?,
+            number: number.map_err(|_| malformed("its number has more than 16 bytes"))?,
             this_update: list.this_update,
             next_update: list.next_update,
             entries: entries.collect::<Result<_, CrlError>>()?,
@@ -301,6 +299,26 @@ impl RevocationList {
     pub fn contains(&self, serial: &Serial) -> bool {
         self.entries.iter().any(|entry| &entry.serial == serial)
     }
+}
+
+fn malformed(reason: impl fmt::Display) -> CrlError {
+    CrlError::Malformed {
+        reason: reason.to_string(),
+    }
+}
+
+/// Returns the first list of a file, which may be PEM.
+fn der_in(file: &[u8]) -> Result<Vec<u8>, CrlError> {
+    if file.starts_with(&[super::der::SEQUENCE]) {
+        return Ok(file.to_vec());
+    }
+    let blocks = pem_blocks(file)?;
+    let Some(list) = blocks.iter().find(|block| block.label == "X509 CRL") else {
+        let labels: Vec<&str> = blocks.iter().map(|block| block.label.as_str()).collect();
+        let found = labels.join(", ");
+        return Err(CrlError::NoList { found });
+    };
+    Ok(list.contents.to_vec())
 }
 
 /// Creates the next CRL: all entries of `before`, followed by the new ones in `revoked`. It is

@@ -20,6 +20,7 @@ mod kind;
 mod layout;
 mod lifetime;
 mod names;
+mod peer_name;
 mod pem;
 mod profile;
 mod profile_fields;
@@ -57,12 +58,13 @@ pub use layout::{
 };
 pub use lifetime::{ParsedLifetime, format_lifetime, parse_lifetime};
 pub use names::{Name, NameAttribute, NameError, Subject, SubjectEntry};
+pub use peer_name::{DEFAULT_PEER_NAME, PEER_NAME_FLAG, required_peer_name, reserved_peer_name};
 pub use pem::{
     BlockLocation, DamagedBlock, PemBlock, PemError, PemFault, StrayText, pem_blocks, pem_encode,
 };
 pub use profile::{CaConstraint, CsrWhitelist, Profile};
 pub use public_key::{KeyKind, PublicKey, PublicKeyError, SignatureScheme};
-pub use reissue::{reissue, reissue_for_key};
+pub use reissue::{reissue, reissue_for_key, reissue_with_serial};
 pub use remote::RemoteKeyOps;
 pub use san::{San, SanError, distinct_sans};
 pub use serial::{Serial, SerialError};

@@ -33,7 +33,7 @@ pub fn reissue(
     authority: &CertificateAuthority,
     validity: RangeInclusive<Timestamp>,
 ) -> Result<Vec<u8>, IssueError> {
-    sign_again(certificate, None, authority, validity)
+    reissue_with_serial(certificate, &Serial::random()?, authority, validity)
 }
 
 /// Like [`reissue`], but the new certificate is for another key.
@@ -46,23 +46,38 @@ pub fn reissue_for_key(
     authority: &CertificateAuthority,
     validity: RangeInclusive<Timestamp>,
 ) -> Result<Vec<u8>, IssueError> {
-    sign_again(certificate, Some(key), authority, validity)
+    sign_again(
+        certificate,
+        Some(key),
+        &Serial::random()?,
+        authority,
+        validity,
+    )
+}
+
+/// Like [`reissue`], with this serial number. etcd revokes by nothing else, so the result can stand in
+/// for a revoked certificate whose key is elsewhere.
+///
+/// # Errors
+/// The certificate is malformed, or the CA's key can't sign.
+pub fn reissue_with_serial(
+    certificate: &[u8],
+    serial: &Serial,
+    authority: &CertificateAuthority,
+    validity: RangeInclusive<Timestamp>,
+) -> Result<Vec<u8>, IssueError> {
+    sign_again(certificate, None, serial, authority, validity)
 }
 
 fn sign_again(
     certificate: &[u8],
     new_key: Option<&PublicKey>,
+    serial: &Serial,
     authority: &CertificateAuthority,
     validity: RangeInclusive<Timestamp>,
 ) -> Result<Vec<u8>, IssueError> {
-    let fields = fields(
-        certificate,
-        new_key,
-        authority,
-        &Serial::random()?,
-        validity,
-    )
-    .map_err(KeyError::from)?;
+    let fields =
+        fields(certificate, new_key, authority, serial, validity).map_err(KeyError::from)?;
     Ok(sign(authority.key(), &der::tlv(der::SEQUENCE, &fields))?)
 }
 

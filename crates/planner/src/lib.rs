@@ -22,6 +22,7 @@ pub mod loss;
 #[cfg(test)]
 mod matching_tests;
 pub mod member_files;
+pub mod plain_etcd;
 pub mod request;
 pub mod rolling;
 pub mod simulator;

@@ -13,7 +13,7 @@ use etcdha_steps::{Action, MakeLeaves, Outcome as StepOutcome, Plan};
 use etcdha_workflow::certs::generate::{
     CertsDestination, CertsObservation, CertsRequest, GenError, observe, plan,
 };
-use etcdha_workflow::certs::sign;
+use etcdha_workflow::certs::{client, sign};
 use etcdha_workflow::{Cluster, IssuingError};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -246,7 +246,7 @@ pub(super) fn absolute(mut spec: Cluster) -> Cluster {
 pub(super) fn run(issue: &Issue, session: &Session, output: &Output) -> Outcome {
     let now = Timestamp::now();
     let observation = observe(&issue.request, now).map_err(observe_error)?;
-    let plan = plan(&issue.request, &observation.observed).map_err(CliError::refusal)?;
+    let mut plan = plan(&issue.request, &observation.observed).map_err(CliError::refusal)?;
     for warning in &observation.observed.warnings {
         output.warn(warning);
     }
@@ -257,11 +257,12 @@ pub(super) fn run(issue: &Issue, session: &Session, output: &Output) -> Outcome 
         .steps
         .iter()
         .any(|step| matches!(step.action, Action::MakeCa(_)));
+    let handovers = add_applications(&issue.request, &mut plan)?;
     let changed = block_on(apply(issue, observation, plan, session, output))??;
     let notes = match &changed {
         Changed::DryRun => return Ok(ExitCode::Done),
         Changed::Nothing => Vec::new(),
-        Changed::Applied(applied) => notes(applied),
+        Changed::Applied(applied) => [notes(applied), handovers].concat(),
     };
     let report =
         report(&issue.request, &results, made_ca, notes, now).map_err(|error| match &changed {
@@ -287,6 +288,22 @@ pub(super) fn run(issue: &Issue, session: &Session, output: &Output) -> Outcome 
     } else {
         ExitCode::Problems
     })
+}
+
+/// Adds the applications to a renewal that selects no nodes or kinds. Returns what the operator has to do
+/// for each.
+fn add_applications(request: &CertsRequest, plan: &mut Plan) -> Result<Vec<String>, CliError> {
+    if !request.existing.only_renews() || !request.nodes.is_empty() || !request.kinds.is_empty() {
+        return Ok(Vec::new());
+    }
+    let names = client::renewable(&request.spec)?;
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (of_clients, _) = client::plan(request, &names).map_err(observe_error)?;
+    plan.steps.extend(of_clients.steps);
+    plan.notes.extend(of_clients.notes.iter().cloned());
+    Ok(of_clients.notes)
 }
 
 async fn apply(

@@ -24,7 +24,8 @@ use crate::cli::{etcd, secrets};
 /// Renew certificates in place, with the same CA and the names from the cluster file
 ///
 /// Works on the hosts' own files, or with --on operator on those in pki/nodes. Nothing has to be
-/// restarted: etcd and kube-apiserver read certificate and key for each new connection.
+/// restarted: etcd and kube-apiserver read certificate and key for each new connection. Without a
+/// NODE and --kind, the certificates of applications in pki/clients are renewed too.
 ///
 /// On hosts, a certificate also keeps the names and addresses that the host's etcd or apiserver
 /// uses, even if the cluster file lacks them. The files are those that the member's manifest or unit

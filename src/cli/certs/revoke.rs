@@ -3,39 +3,48 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::Context;
+use etcdha_inventory::certificate_files::CertificateUse;
+use etcdha_inventory::revocation_lists::RevocationLists;
 use etcdha_pki::{RevocationList, RevocationReason, Serial, parse_lifetime};
+use etcdha_steps::{Action, Plan};
+use etcdha_workflow::cert_lifetime::revocation;
 use etcdha_workflow::certs::revoke::{
     RevokeError, RevokeObservation, RevokeOptions, Target, ensure_list_is_at_hand, observe, plan,
 };
+use etcdha_workflow::hosts::files::operator_node;
+use etcdha_workflow::hosts::files_in_use::with_files_in_use;
+use etcdha_workflow::{Cluster, ObserveError};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
-use crate::cli::args::ChangeArgs;
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Scope, checking};
 use crate::cli::cluster_args::CaArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
+use crate::cli::maintenance::RollingArgs;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::{cluster_source, secrets};
+use crate::cli::{cluster_source, etcd, secrets};
 
-/// Revoke certificates, and write the CA's revocation list as etcd reads it
+/// Revoke certificates, and prove that every member refuses them
 ///
-/// Earlier entries of the list are kept. etcd reads the file named in --client-crl-file and
-/// --peer-crl-file for each new connection, and rejects every client if it is missing. Open
-/// connections are not closed. If a key was stolen, replace it as well:
-/// `etcdha certs renew --new-key`. Set the passphrase of an encrypted CA key in
-/// ETCDHA_CA_PASSPHRASE or CFSSL_CA_PK_PASSWORD.
+/// Adds them to the CA's revocation list, and gives that to every member. The members then restart in
+/// turn, which ends open connections. One that lacks --client-crl-file and --peer-crl-file gets them, and
+/// so does etcd.extraArgs. The earlier certificates of an application in pki/clients are revoked with
+/// its present one. Replace a certificate that a node still uses first: `etcdha certs renew --new-key`.
+/// Set the passphrase of an encrypted CA key in ETCDHA_CA_PASSPHRASE or CFSSL_CA_PK_PASSWORD.
 ///
 /// Examples:
-///   $ etcdha certs revoke pki/nodes/m2/etcd/peer.crt --reason keyCompromise
-///   $ etcdha certs revoke --serial 5f3a91c2 --crl /etc/kubernetes/pki/etcd/ca.crl
+///   $ etcdha certs revoke pki/clients/billing/client.crt --reason keyCompromise
+///   $ etcdha certs revoke --serial 5f3a91c2
 ///   $ etcdha certs revoke --refresh
 ///
-/// Exit codes: 0 revoked, now or before; 2 a certificate is not from this CA; 3 refused
+/// Exit codes: 0 every member refuses them, 1 failed, 2 a certificate is not from this CA, 3 refused,
+/// 4 partly applied, 5 they are on the list, but not every member was seen to refuse them
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RevokeArgs {
@@ -74,14 +83,12 @@ pub(super) struct RevokeArgs {
     )]
     lifetime: SignedDuration,
 
-    /// Write a list even if nothing is added: a first, empty one, or one that expires later
+    /// Write a new list even if nothing is added, and have every member enforce it
     #[arg(long, help_heading = "Behaviour")]
     refresh: bool,
 
     #[command(flatten)]
-    change: ChangeArgs,
-    #[command(flatten)]
-    state: StateArgs,
+    rolling: RollingArgs,
     #[command(flatten)]
     ca: CaArgs,
 }
@@ -99,6 +106,8 @@ struct RevokeReport {
     list: Option<RevocationList>,
     targets: Vec<Target>,
     notes: Vec<String>,
+    /// True if every member has been seen to refuse what the list has.
+    is_enforced: bool,
 }
 
 fn result(target: &Target) -> &'static str {
@@ -163,54 +172,156 @@ impl Report for RevokeReport {
             list.entries().len(),
             next.unwrap_or_default()
         ));
-        page.hint(
-            "Next: put it on every member and name it in --client-crl-file and --peer-crl-file.",
-        );
+        if self.is_enforced {
+            page.line("Every member has refused a test certificate with a revoked serial number.");
+        }
     }
+}
+
+/// A cluster whose hosts have been read.
+struct Members {
+    spec: Cluster,
+    file: PathBuf,
+    found: CertificateUse,
+    access: Result<ClusterAccess, CliError>,
 }
 
 pub(super) fn run(args: &RevokeArgs, session: &Session, output: &Output) -> Outcome {
-    let options = build_options(args, session)?;
-    let observation = observe(&options).map_err(revoke_error)?;
+    let members = read_members(args, session)?;
+    let no_lists = RevocationLists::default();
+    let lists = members
+        .as_ref()
+        .map_or(&no_lists, |it| &it.found.stored.lists);
+    let options = build_options(args, members.as_ref().map(|it| &it.spec), lists, session)?;
+    let observation = observe(&options, lists).map_err(revoke_error)?;
     ensure_distinct_files(&options, &observation)?;
-    let plan = plan(&options, &observation, Timestamp::now());
+    let mut plan = plan(&options, &observation, Timestamp::now());
+    let is_empty = observation.serials().is_empty();
+    let mut unproven = None;
+    if !is_empty {
+        let enforcing = enforce(args, members.as_ref(), &observation, session, output);
+        match block_on(Box::pin(enforcing))?? {
+            Ok(rest) => plan.append_phase(rest),
+            Err(why) => {
+                unproven = Some(format!(
+                    "not every member is known to refuse what is revoked: {why}"
+                ));
+            }
+        }
+    }
+    plan.notes.extend(unproven.clone());
     let notes = plan.notes.clone();
-    let RevokeObservation {
-        crl_path,
-        targets,
-        authority,
-        context_nodes: world_nodes,
-        ..
-    } = observation;
-    let context = Context {
-        nodes: world_nodes,
-        hosts: options.hosts.clone(),
-        authority: Some(authority),
-        ..Context::default()
+    let (mut context, scope) = match &members {
+        Some(it) => (
+            it.spec.context_for(&plan),
+            Scope::cluster(&it.spec).and("certs"),
+        ),
+        None => (local_context(&options), Scope::local("certs")),
     };
-    let change = Change::new(plan, args.change, &session.run, Scope::local("certs"));
+    context.access = members
+        .as_ref()
+        .and_then(|it| it.access.as_ref().ok().cloned());
+    context.authority = Some(observation.authority);
+    let mut actions = plan.steps.iter().map(|step| &step.action);
+    let only_probes = actions.all(|action| matches!(action, Action::VerifyTrust(_)));
+    let change = Change::new(plan, args.rolling.common.change, &session.run, scope);
+    let change = change.asking_only_if(!only_probes);
     if matches!(block_on(change.run(context, output))??, Changed::DryRun) {
         return Ok(ExitCode::Done);
     }
-    // Read the list again, so that the report shows what is in the file.
-    let now = observe(&options).map_err(revoke_error)?;
     output.emit(&RevokeReport {
-        path: crl_path,
-        list: now.before,
-        targets,
+        path: observation.crl_path,
+        // Read the list again, so that the report shows what is in the file.
+        list: observe(&options, lists).map_err(revoke_error)?.before,
+        targets: observation.targets,
         notes,
+        is_enforced: !is_empty && unproven.is_none(),
     })?;
-    Ok(ExitCode::Done)
+    let Some(why) = unproven else {
+        return Ok(ExitCode::Done);
+    };
+    output.warn(sanitize(&why));
+    session.run.succeeded();
+    Ok(ExitCode::Problems)
 }
 
-fn build_options(args: &RevokeArgs, session: &Session) -> Result<RevokeOptions, CliError> {
-    let cluster = cluster_source::load_optional(session)?;
-    let fallback = cluster.as_ref().and_then(|found| found.ca_fallback.clone());
-    let mut pki = cluster.map(|found| found.spec.pki).unwrap_or_default();
+/// Returns `None` without a cluster file.
+fn read_members(args: &RevokeArgs, session: &Session) -> Result<Option<Members>, CliError> {
+    let Some(file) = cluster_source::read(session)? else {
+        return Ok(None);
+    };
+    let spec = with_files_in_use(cluster_source::connect(file.checked.spec, session));
+    let spec = super::issue::absolute(spec);
+    let passphrase = secrets::ca_passphrase();
+    let found = revocation::observe(&spec, passphrase.as_deref().map(String::as_str));
+    let found = found.map_err(etcd::observe_error)?;
+    Ok(Some(Members {
+        file: std::path::absolute(file.path)?,
+        access: etcd::access(&args.rolling.common.etcd, Some(&spec)),
+        found,
+        spec,
+    }))
+}
+
+/// Plans the restarts and the probes, or says why there can be none now.
+async fn enforce(
+    args: &RevokeArgs,
+    members: Option<&Members>,
+    observation: &RevokeObservation,
+    session: &Session,
+    output: &Output,
+) -> Result<Result<Plan, String>, CliError> {
+    let Some(Members {
+        spec,
+        file,
+        found,
+        access,
+    }) = members
+    else {
+        return Ok(Err(
+            "there is no cluster file; run this again with one: -c FILE".to_owned(),
+        ));
+    };
+    revocation::ensure_unused(spec, found, observation, access.as_ref().ok())
+        .map_err(CliError::refusal)?;
+    let access = match access {
+        Ok(access) => access,
+        Err(error) => return Ok(Err(format!("{}; then run this again", error.one_line()))),
+    };
+    let request = args.rolling.request(spec, session);
+    let planning = revocation::enforce(&request, found, observation, file, access);
+    let planned = checking("checking the cluster", output, planning).await;
+    Ok(planned.map_err(|error| match error {
+        ObserveError::Refused(refusal) => {
+            format!("{}; {}; then run this again", refusal.what, refusal.fix)
+        }
+        error => format!(
+            "{}; run this again when the members answer",
+            etcd::observe_error(error).one_line()
+        ),
+    }))
+}
+
+fn local_context(options: &RevokeOptions) -> Context {
+    Context {
+        nodes: vec![operator_node()],
+        hosts: options.hosts.clone(),
+        ..Context::default()
+    }
+}
+
+fn build_options(
+    args: &RevokeArgs,
+    cluster: Option<&Cluster>,
+    lists: &RevocationLists,
+    session: &Session,
+) -> Result<RevokeOptions, CliError> {
+    let mut pki = cluster.map(|found| found.pki.clone()).unwrap_or_default();
     let copy = pki.ca.clone();
     args.ca.apply_to(&mut pki);
     if pki.ca == copy && args.crl.is_none() {
-        ensure_list_is_at_hand(fallback.as_ref()).map_err(CliError::refusal)?;
+        let fallback = cluster.and_then(|found| found.ca_fallback.as_ref());
+        ensure_list_is_at_hand(fallback, lists).map_err(CliError::refusal)?;
     }
     Ok(RevokeOptions {
         pki,

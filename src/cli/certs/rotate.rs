@@ -28,6 +28,9 @@ use crate::cli::{etcd, secrets};
 /// proves that the old keys are refused. A backup is saved before and after. Without a KEY, it finishes
 /// the rotation that is under way. See docs/emergency/leaked-key.md.
 ///
+/// Applications in pki/clients get new files from a rotation of etcd's CA. It then stops while both CAs
+/// are trusted: hand those files over, and run it again.
+///
 /// If the key of etcd's CA is encrypted, set its passphrase in ETCDHA_CA_PASSPHRASE; the new key gets
 /// the same one.
 ///
@@ -328,6 +331,9 @@ async fn rotate_etcd_ca(
     }
     if planned.is_last || flags.dry_run {
         return Ok(ExitCode::Done);
+    }
+    for sentence in &planned.handovers {
+        output.note(sanitize(sentence));
     }
     output.warn(format!(
         "the old CA is still trusted. When all other clients have the new one: {}",

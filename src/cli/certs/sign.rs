@@ -236,7 +236,9 @@ fn build_options(args: &SignArgs, session: &Session) -> Result<SignOptions, CliE
     let mut pki = cluster_source::load_pki(session, &args.ca)?;
     pki.templates = args.templates.clone().or(pki.templates);
     pki.leaf_validity = args.leaf_validity.clone().or(pki.leaf_validity);
+    let cluster = cluster_source::load_optional_offline(session)?;
     Ok(SignOptions {
+        peer_name: etcdha_pki::reserved_peer_name(cluster.as_ref()).to_owned(),
         pki,
         hosts: session.hosts(),
         passphrase: secrets::ca_passphrase(),

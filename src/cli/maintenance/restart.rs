@@ -3,11 +3,13 @@
 use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_planner::Request;
+use etcdha_workflow::maintenance::settings;
 
 use super::flow::RollingArgs;
 use crate::cli::change::Results;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
+use crate::cli::secrets;
 use crate::cli::session::Session;
 
 /// Restart members one at a time, the leader last
@@ -15,6 +17,9 @@ use crate::cli::session::Session;
 /// An apiserver that uses only its own node's member is drained in the front ends, and restarts
 /// with it. The next member follows when this one commits writes and all hold the same data. After
 /// an interruption, the same command restarts only those that are left.
+///
+/// If an etcd without Kubernetes has etcdha's units, --settings for all members first adds what a new
+/// one gets to etcd.extraArgs: compaction, and a name that only the certificates of peers have.
 ///
 /// Examples:
 ///   $ etcdha member restart
@@ -39,18 +44,16 @@ pub(in crate::cli) struct RestartArgs {
 
 pub(in crate::cli) fn run(args: &RestartArgs, session: &Session, output: &Output) -> Outcome {
     let command = args.rolling.common.connect(&args.names, session, output)?;
-    let names = args.names.clone();
-    let request = if args.settings {
-        Request::ApplySettings { names }
-    } else {
-        Request::Restart { names }
+    let results = Results {
+        done: "The members have restarted, and hold the same data.",
+        unneeded: "the members run with their settings",
     };
-    command.roll(
-        &args.rolling,
-        Results {
-            done: "The members have restarted, and hold the same data.",
-            unneeded: "the members run with their settings",
-        },
-        &request,
-    )
+    let names = args.names.clone();
+    if !args.settings {
+        return command.roll(&args.rolling, results, &Request::Restart { names });
+    }
+    let rolling = args.rolling.request(&command.spec, session);
+    let passphrase = secrets::ca_passphrase();
+    let planning = settings::plan(&names, &rolling, &command.file, passphrase, &command.access);
+    command.run(results, Box::pin(planning))
 }

@@ -34,11 +34,15 @@ impl Operation for VerifyTrust {
                 ca: ca.clone(),
                 identity: Some((probe.accepted.clone().into(), key.clone())),
             });
-            poll.until(format!("{url} to accept the new CA"), async || {
+            poll.until(format!("{url} to accept a valid certificate"), async || {
                 Ok(answers(&access, url).await)
             })
             .await?;
             let Some(old) = &probe.refused else { continue };
+            access.tls = Some(TlsMaterial {
+                ca: ca.clone(),
+                identity: Some((old.clone().into(), key.clone())),
+            });
             let refuses = async || {
                 let identity = ClientIdentity::from_pem(old.as_bytes(), &key).map_err(pki)?;
                 Ok(
@@ -51,7 +55,11 @@ impl Operation for VerifyTrust {
                     )
                     .await
                     {
-                        Ok(found) if found.refusal.is_some() || !found.asks_for_certificate => {
+                        Ok(found) if !found.asks_for_certificate => Ok(()),
+                        // A port that speaks only gRPC may hang up on any bare handshake.
+                        Ok(found)
+                            if found.refusal.is_some() && answers(&access, url).await.is_err() =>
+                        {
                             Ok(())
                         }
                         Ok(_) => Err("it accepts it".to_owned()),
@@ -59,7 +67,7 @@ impl Operation for VerifyTrust {
                     },
                 )
             };
-            poll.until(format!("{url} to refuse the old CA"), refuses)
+            poll.until(format!("{url} to refuse a withdrawn certificate"), refuses)
                 .await?;
         }
         Ok(Outcome::Plain)

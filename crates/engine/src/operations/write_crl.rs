@@ -47,6 +47,13 @@ fn write(context: &Context, on: &str, crl: &CrlWrite) -> Result<Outcome, StepErr
     // Back up the previous list: its revocations must not be lost, whatever happens to this one.
     back_up(context, on, &crl.path)?;
     put(&path, list.as_der())?;
+    for copy in &crl.copies {
+        let file = context.path(&copy.on, &copy.path)?;
+        if files::read_optional(&file)?.as_deref() != Some(list.as_der()) {
+            back_up(context, &copy.on, &copy.path)?;
+            put(&file, list.as_der())?;
+        }
+    }
     Ok(Outcome::Noted {
         text: format!("list {}: {} revoked", list.number(), list.entries().len()),
     })

@@ -91,6 +91,8 @@ pub struct BareHosts {
     /// How many keys an external etcd has below the apiservers' prefix. It is absent if no member has
     /// data.
     pub keys_in_etcd: Fact<u64>,
+    /// The step that gives the members of an etcd without Kubernetes their first revocation list.
+    pub first_list: Option<etcdha_steps::Step>,
 }
 
 /// What the first master of a new cluster is created with.

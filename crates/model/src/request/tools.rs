@@ -163,6 +163,8 @@ pub enum SetupRequest {
         force: bool,
     },
     IssueForAdmin,
+    /// Replaces the certificate of the application with this name.
+    ReissueForClient(String),
     RenewForBundle(NodeName),
     RequestCertificates {
         all: bool,
@@ -207,6 +209,9 @@ impl SetupRequest {
             Self::ApplyBundle => line("bundle apply FILE --sha256 DIGEST"),
             Self::Issue { name, force } => line("certs gen").values(name).flag("--force", *force),
             Self::IssueForAdmin => line("certs gen --client admin"),
+            Self::ReissueForClient(name) => line("certs gen")
+                .option("--client", [name])
+                .flag("--force", true),
             Self::RenewForBundle(name) => {
                 line("certs renew").value(name).option("--on", ["operator"])
             }

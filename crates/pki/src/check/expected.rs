@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use etcdha_model::{ClusterSpec, Host, MemberSpec};
 
 use super::tree::{ExpectedPair, NodeTree, PairUse};
-use crate::{CertificateKind, PairPaths, ca_paths_of, file_in, kinds_of, leaf_paths_of};
+use crate::{
+    CertificateKind, PairPaths, ca_paths_of, file_in, kinds_of, leaf_paths_of, required_peer_name,
+};
 
 /// Derives from the cluster file what a member's certificate directory `dir` should contain: the
 /// pairs for its roles under the layout's file names, and the names they must include. The caller
@@ -27,7 +29,9 @@ pub fn member_tree(cluster: &ClusterSpec, member: &MemberSpec, dir: &Path) -> No
             && paths != leaf_paths_of(cluster, member, CertificateKind::Server);
         // `extraNames` are what clients dial. Other installers leave them out of a peer's certificate.
         let names = if is_only_for_peers {
-            member.peer_host.iter().map(Host::bare).collect()
+            let host = member.peer_host.iter().map(Host::bare);
+            host.chain(required_peer_name(cluster).map(str::to_owned))
+                .collect()
         } else {
             extra_names(cluster, member, kind)
         };
@@ -65,10 +69,13 @@ pub fn extra_names(
     let hosts = hosts
         .into_iter()
         .filter(|(used_as, _)| paths(*used_as) == paths(kind));
+    let of_peers =
+        required_peer_name(cluster).filter(|_| paths(CertificateKind::Peer) == paths(kind));
     names
         .cloned()
         .chain(hosts.filter_map(|(_, host)| Some(host.as_ref()?.bare())))
         .chain(vip.map(|vip| vip.to_string()))
+        .chain(of_peers.map(str::to_owned))
         .collect()
 }
 

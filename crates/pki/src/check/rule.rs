@@ -79,6 +79,8 @@ etcdha_model::rules! {
     Revoked "P045" "revoked";
     /// A CRL is PEM or of version 1, with which etcd 3.6 and later reject every certificate.
     CrlFormat "P046" "crl-format";
+    /// A certificate is revoked, but a member lacks that CRL or the flag that names it.
+    CrlNotEnforced "P047" "crl-not-enforced";
 
     /// A certificate has expired.
     Expired "P050" "expired";

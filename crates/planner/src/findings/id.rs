@@ -146,6 +146,8 @@ finding_ids! {
     PlainHttp "plain-http" Etcd Warning;
     /// Nothing compacts the history, so the database grows until it reaches its quota.
     NoCompaction "no-compaction" Etcd Notice;
+    /// The members' peer port, which knows no users, accepts the certificate of any application.
+    PeerPortOpen "peer-port-open" Etcd Warning;
     /// The members have different values for a setting that they should share.
     SettingsDiffer "settings-differ" Etcd Notice;
     /// A member would remove all others at its next start.

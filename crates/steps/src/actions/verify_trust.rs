@@ -1,4 +1,4 @@
-//! Proves with probe certificates which CAs a member's ports accept.
+//! Proves with probe certificates which CAs and serial numbers a member's ports accept.
 //!
 //! Under TLS 1.3 a refusal shows only after the handshake, so an acceptance needs an answer.
 

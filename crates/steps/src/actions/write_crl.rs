@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use etcdha_pki::{Revocation, RevocationList};
 use serde::{Deserialize, Serialize};
 
-use super::Description;
 use super::display::counted;
+use super::{CaTarget, Description};
 use crate::{FileExpectation, Reversibility, Transient};
 
 /// The revocation list to write.
@@ -26,6 +26,9 @@ pub struct CrlWrite {
     pub reason: Option<String>,
     /// How long the list is valid, such as `8760h`.
     pub lifetime: String,
+    /// The files of members that get the same bytes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<CaTarget>,
     /// Runtime-only parameters for creating it.
     #[serde(skip)]
     pub order: Transient<CrlParams>,
@@ -52,7 +55,13 @@ impl fmt::Display for CrlWrite {
                 let count = counted(many.len(), "certificate");
                 write!(f, "revoke {count} with list {number} in {path}")
             }
+        }?;
+        let mut nodes = Vec::from_iter(self.copies.iter().map(|copy| copy.on.as_str()));
+        nodes.dedup();
+        if !nodes.is_empty() {
+            write!(f, ", and give it to {}", nodes.join(", "))?;
         }
+        Ok(())
     }
 }
 

@@ -108,6 +108,7 @@ fn check_bare_hosts(
     let mut spec = request.spec.clone();
     let defaults = Defaults {
         release: release.filter(|release| *release != spec.etcd.version),
+        settings: etcd::default_settings(&spec, hosts)?,
         ..Defaults::default()
     };
     let needs_ca = spec.etcd.has_tls();

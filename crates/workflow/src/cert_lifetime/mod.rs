@@ -9,6 +9,7 @@ mod leaf_keys;
 mod observe;
 mod protection;
 pub mod requests;
+pub mod revocation;
 mod rotation;
 
 use std::sync::Arc;

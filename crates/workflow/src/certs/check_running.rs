@@ -1,10 +1,11 @@
-//! The part of `certs check` that no directory shows: kubeconfigs, kubelets, and what is served.
+//! The part of `certs check` that no directory shows: kubeconfigs, kubelets, applications, what is
+//! served, and which revocations are enforced.
 
 use std::time::Duration;
 
 use etcdha_host::tls_probe;
 use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles};
-use etcdha_model::request::CertificateRequest;
+use etcdha_model::request::{CertificateRequest, SetupRequest};
 use etcdha_model::{NodeName, shell_word};
 use etcdha_pki::check::{CheckRequest, Finding, Location, Rule, Severity, check_lifetime};
 use etcdha_pki::key_beside;
@@ -77,6 +78,12 @@ pub async fn extend(
         }
     }
     correct_advice(&mut report.findings, inventory);
+    report
+        .findings
+        .extend(unenforced_lists(spec, inventory, is_wanted));
+    if only.is_none() {
+        add_applications(report, inventory, &request);
+    }
     let workers = spec
         .workers()
         .filter(|it| it.is_elsewhere())
@@ -84,6 +91,87 @@ pub async fn extend(
     report
         .not_checked
         .extend(workers.filter(|it| is_wanted(it) && inventory.unreachable.contains(it)));
+}
+
+fn unenforced_lists(
+    spec: &Cluster,
+    inventory: &CertificateFiles,
+    is_wanted: impl Fn(&NodeName) -> bool,
+) -> Vec<Finding> {
+    let mut ports = inventory.lists.unenforced();
+    ports.retain(|port| is_wanted(&port.node));
+    ports.dedup_by_key(|port| &port.node);
+    let findings = ports.into_iter().filter_map(|port| {
+        let cause = match port.missing_value {
+            Some(_) => format!("it runs without --{}", port.flag),
+            None => "this list lacks it".to_owned(),
+        };
+        Some(Finding {
+            rule: Rule::CrlNotEnforced,
+            severity: Severity::Error,
+            location: Location {
+                node: Some(port.node.clone()),
+                path: spec.node(spec.member(&port.node)?).path(&port.path).shown(),
+                line: None,
+            },
+            message: format!(
+                "{} accepts a revoked certificate, because {cause}",
+                port.node
+            ),
+            fix: SetupRequest::RefreshRevocations(None).to_string(),
+        })
+    });
+    findings.collect()
+}
+
+fn add_applications(
+    report: &mut CheckReport,
+    inventory: &CertificateFiles,
+    request: &CheckRequest,
+) {
+    for application in &inventory.applications {
+        let (name, path) = (&application.name, &application.cert);
+        let at = Location {
+            node: None,
+            path: path.clone(),
+            line: None,
+        };
+        let reissue = SetupRequest::ReissueForClient(name.clone());
+        let fix = format!(
+            "run {reissue}, and give {name} the new files; if it is gone, delete its directory"
+        );
+        if let Some(problem) = &application.problem {
+            report.findings.push(Finding {
+                rule: Rule::NotSignedByCa,
+                severity: Severity::Error,
+                location: at,
+                message: format!("the application {name} can't connect with it: {problem}"),
+                fix,
+            });
+            continue;
+        }
+        let mut files = inventory.files.iter();
+        let file = files.find(|file| file.shown == *path);
+        let Some(leaf) = file.and_then(|file| file.certificates().next()) else {
+            continue;
+        };
+        for found in check_lifetime(&at, leaf, request) {
+            report.findings.push(match found.rule {
+                Rule::NotYetValid => found,
+                _ => Finding {
+                    fix: fix.clone(),
+                    ..found
+                },
+            });
+        }
+        report.trees.push(CheckedTree {
+            node: None,
+            dir: path.parent().unwrap_or(path).to_owned(),
+            files: 1,
+            certificates: 1,
+            first_to_expire: Some((path.clone(), leaf.days_left(request.now))),
+        });
+    }
 }
 
 /// The rules advise for one directory of etcd's files. Other advice applies to kubeadm's files, and

@@ -1,29 +1,37 @@
 //! `certs gen --client`: the certificate and key with which an application connects to etcd.
 //!
-//! The files stay on the operator's machine. A pair that is still valid is kept.
+//! The files stay on the operator's machine. A pair that is still valid is kept, except by a renewal.
 
 use std::path::{Path, PathBuf};
 
 use etcdha_engine::Context;
-use etcdha_host::files;
-use etcdha_model::{ClusterSpec, PkiSpec, RefusalId, counted, shell_word};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::stat;
+use etcdha_model::{ClusterSpec, PkiSpec, RefusalId, Sha256, counted, hex, shell_word};
 use etcdha_pki::inspect::{self, CertificateFacts, ValidityStatus};
-use etcdha_pki::{CertificateAuthority, CertificateKind, LeafRequest, Subject, TemplateSet};
+use etcdha_pki::{
+    CertificateAuthority, CertificateKind, LeafRequest, RevocationList, Subject, TemplateSet,
+    reserved_peer_name,
+};
+use etcdha_planner::commands::cert_lifetime::applications::{handover, keep_replaced};
 use etcdha_planner::commands::issue::local_step;
 use etcdha_planner::request::Existing;
 use etcdha_steps::{
-    Action, CaTarget, InstallCa, LeafIssue, LeafParams, MakeLeaves, Plan, Transient,
+    Action, CaTarget, FileExpectation, InstallCa, LeafIssue, LeafParams, MakeLeaves, Plan,
+    RemoveFile, Step, Transient,
 };
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 
 use super::generate::{CertsRequest, GenError};
+use super::inventory::read_certificate_files;
 use super::issuing::{load_declared_authority, load_templates};
+use super::revocation_lists;
 use super::sign::ca_unusable;
 use super::signer::add_presented_issuers;
-use crate::Refusal;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::files::operator_node;
+use crate::{Cluster, Refusal};
 
 /// The files of one client.
 #[derive(Clone, Debug)]
@@ -34,11 +42,18 @@ pub struct ClientFiles {
 }
 
 impl ClientFiles {
+    pub(super) const CERT: &str = "client.crt";
+
+    /// The directory that has one for each client.
+    pub(super) fn parent(pki: &PkiSpec) -> PathBuf {
+        pki.dir.join("clients")
+    }
+
     pub fn of(pki: &PkiSpec, name: &str) -> Self {
-        let directory = pki.dir.join("clients").join(name);
+        let directory = Self::parent(pki).join(name);
         Self {
             ca: directory.join("ca.crt"),
-            cert: directory.join("client.crt"),
+            cert: directory.join(Self::CERT),
             key: directory.join("client.key"),
         }
     }
@@ -63,7 +78,24 @@ pub fn etcdctl_command(spec: &ClusterSpec, program: &Path, files: &ClientFiles) 
     command + " endpoint health"
 }
 
-/// Plans the files that these clients lack. etcd takes each name for that of a user.
+/// Returns the clients that a renewal covers: those that the members accept, and whose keys are here.
+///
+/// # Errors
+/// A file can't be read.
+pub fn renewable(spec: &Cluster) -> Result<Vec<String>, FileError> {
+    let mut names = Vec::new();
+    if !stat::exists(ClientFiles::parent(&spec.pki))? {
+        return Ok(names);
+    }
+    for application in read_certificate_files(spec)?.accepted_applications() {
+        if stat::exists(ClientFiles::of(&spec.pki, &application.name).key)? {
+            names.push(application.name.clone());
+        }
+    }
+    Ok(names)
+}
+
+/// Plans the files that these clients lack, or their renewal. etcd takes each name for that of a user.
 ///
 /// # Errors
 /// The CA can't sign, a template is wrong, or a client has files that are not valid and may not be
@@ -75,30 +107,39 @@ pub fn plan(request: &CertsRequest, names: &[String]) -> Result<(Plan, Context),
     let authority = load_declared_authority(&spec.hosts, &ca_files(&spec.pki), passphrase);
     let mut authority = authority.map_err(ca_unusable)?;
     add_presented_issuers(spec, &mut authority);
-    let mut leaves = Vec::new();
-    let mut targets = Vec::new();
+    let revoked = revocation_lists::of_ca(spec)?;
+    let (mut leaves, mut targets) = (Vec::new(), Vec::new());
+    let (mut steps, mut notes) = (Vec::new(), Vec::new());
     for name in names {
+        ensure_no_peer_name(spec, name)?;
         let client = ClientFiles::of(&spec.pki, name);
-        let has_pair = files::read_optional(&client.cert)?.is_some();
-        let problem = if has_pair {
-            problem(request, &client, &authority)?
+        if let Some(file) = files::read_optional(&client.cert)? {
+            let old = inspect::first_certificate(&file).ok();
+            let flaw = flaw(old.as_ref(), &client, &authority, revoked.as_ref())?;
+            let keeps_key = flaw.is_none() && request.existing.only_renews() && !request.new_keys;
+            let problem = flaw.or_else(|| old.as_ref().and_then(|old| nearing_end(request, old)));
+            if is_replaced(request, &client, problem)? {
+                steps.extend(old.map(|old| keep_replaced(&client.cert, &old)));
+                notes.push(handover(name, &client.cert));
+                leaves.push(LeafIssue {
+                    replace: true,
+                    keeps_key,
+                    expect: Some(FileExpectation::of(&file)),
+                    ..leaf(&templates, name, &client)?
+                });
+            }
         } else {
-            None
-        };
-        if let Some(problem) = &problem
-            && request.existing == Existing::Keep
-        {
-            let what = format!("{} exists, and {problem}", client.cert.display());
-            let fix = "to replace it: --force";
-            return Err(Refusal::new(RefusalId::FileExists, what, fix).into());
+            leaves.push(leaf(&templates, name, &client)?);
         }
-        if !has_pair || problem.is_some() {
-            leaves.push(leaf(&templates, name, &client, has_pair)?);
-        }
-        if !has_ca(&client, &authority)? {
-            let on = operator_node().name.to_string();
+        let ca = files::read_optional(&client.ca)?;
+        let held = inspect::certificates(ca.as_deref().unwrap_or_default()).unwrap_or_default();
+        if !authority.is_trusted_by(&held) {
+            steps.extend(
+                ca.map(|ca| remove_other_ca(request, &client, &ca))
+                    .transpose()?,
+            );
             targets.push(CaTarget {
-                on,
+                on: operator_node().name.to_string(),
                 path: client.ca,
             });
         }
@@ -110,6 +151,8 @@ pub fn plan(request: &CertsRequest, names: &[String]) -> Result<(Plan, Context),
             counted(leaves.len(), "client certificate"),
             spec.name
         ),
+        steps,
+        notes,
         ..Plan::default()
     };
     if !leaves.is_empty() {
@@ -129,59 +172,100 @@ pub fn plan(request: &CertsRequest, names: &[String]) -> Result<(Plan, Context),
     Ok((plan, context))
 }
 
-fn has_ca(client: &ClientFiles, authority: &CertificateAuthority) -> Result<bool, GenError> {
-    let Some(file) = files::read_optional(&client.ca)? else {
-        return Ok(false);
-    };
-    if authority.is_trusted_by(&inspect::certificates(&file).unwrap_or_default()) {
-        return Ok(true);
+/// Go before 1.15, with which most of etcd 3.4 was built, takes the common name for a host name if a
+/// certificate has no other.
+fn ensure_no_peer_name(spec: &ClusterSpec, name: &str) -> Result<(), Refusal> {
+    if !name.eq_ignore_ascii_case(reserved_peer_name(Some(spec))) {
+        return Ok(());
     }
-    let what = format!(
-        "{} holds another CA than the cluster's",
-        client.ca.display()
-    );
-    let fix = "move that file away, and run this again with --force";
-    Err(Refusal::new(RefusalId::ForeignCa, what, fix).into())
+    let what = format!("{name} is the name by which the members know their peers");
+    Err(Refusal::new(
+        RefusalId::RequestRefused,
+        what,
+        "choose another name",
+    ))
 }
 
-/// Says why the pair of a client needs to be replaced, if it does.
-fn problem(
+/// Decides whether a pair that exists gets a successor.
+fn is_replaced(
     request: &CertsRequest,
     client: &ClientFiles,
+    problem: Option<String>,
+) -> Result<bool, Refusal> {
+    match problem {
+        None => Ok(request.existing == Existing::Renew),
+        Some(problem) if request.existing == Existing::Keep => {
+            let what = format!("{} exists, and {problem}", client.cert.display());
+            Err(Refusal::new(
+                RefusalId::FileExists,
+                what,
+                "to replace it: --force",
+            ))
+        }
+        Some(_) => Ok(true),
+    }
+}
+
+/// A rotation of an earlier release has left the old CA there.
+fn remove_other_ca(
+    request: &CertsRequest,
+    client: &ClientFiles,
+    ca: &[u8],
+) -> Result<Step, Refusal> {
+    let path = client.ca.display();
+    if request.existing == Existing::Keep {
+        let what = format!("{path} holds another CA than the cluster's");
+        return Err(Refusal::new(
+            RefusalId::ForeignCa,
+            what,
+            "to replace it: --force",
+        ));
+    }
+    Ok(local_step(Action::RemoveFile(RemoveFile {
+        what: format!("the other CA in {path}"),
+        path: client.ca.clone(),
+        mode: 0o644,
+        sha256: hex(&Sha256::digest(ca)),
+    })))
+}
+
+/// Says why a client needs a new key and certificate, if it does.
+fn flaw(
+    found: Option<&CertificateFacts>,
+    client: &ClientFiles,
     authority: &CertificateAuthority,
-) -> Result<Option<String>, GenError> {
-    let Ok(found) = inspect::first_certificate(&files::read(&client.cert)?) else {
+    revoked: Option<&RevocationList>,
+) -> Result<Option<String>, FileError> {
+    let Some(found) = found else {
         return Ok(Some("is not a certificate".to_owned()));
     };
     let ca = CertificateFacts::from_der(authority.certificate_der());
-    if !ca.is_ok_and(|ca| inspect::signed_by(&found, &ca).is_ok()) {
+    if !ca.is_ok_and(|ca| inspect::signed_by(found, &ca).is_ok()) {
         return Ok(Some("another CA has signed it".to_owned()));
+    }
+    if revoked.is_some_and(|list| list.contains(&found.serial)) {
+        return Ok(Some("it is revoked".to_owned()));
     }
     let key = Zeroizing::new(files::read_optional(&client.key)?.unwrap_or_default());
     let key = inspect::read(&key);
-    if !key
-        .private_keys()
-        .any(|key| inspect::key_matches(&found, key) != Some(false))
-    {
-        return Ok(Some(format!("{} is not its key", client.key.display())));
-    }
-    let threshold = request.expiry_threshold.warn_days(Some(&found));
-    Ok(match found.validity_at(Timestamp::now()) {
+    let mut keys = key.private_keys();
+    let has_key = keys.any(|key| inspect::key_matches(found, key) != Some(false));
+    Ok((!has_key).then(|| format!("{} is not its key", client.key.display())))
+}
+
+fn nearing_end(request: &CertsRequest, found: &CertificateFacts) -> Option<String> {
+    let threshold = request.expiry_threshold.warn_days(Some(found));
+    match found.validity_at(Timestamp::now()) {
         ValidityStatus::Valid { days_left } if days_left >= threshold => None,
         _ => Some(format!(
             "it is valid until {}",
             found.not_after.strftime("%Y-%m-%d")
         )),
-    })
+    }
 }
 
 /// The subject has no organization, because `system:masters` would mean something to Kubernetes.
-fn leaf(
-    templates: &TemplateSet,
-    name: &str,
-    client: &ClientFiles,
-    replace: bool,
-) -> Result<LeafIssue, Refusal> {
+fn leaf(templates: &TemplateSet, name: &str, client: &ClientFiles) -> Result<LeafIssue, Refusal> {
     let unusable =
         |why: String| Refusal::new(RefusalId::TemplateUnusable, why, "correct the template");
     let kind = CertificateKind::HealthcheckClient;
@@ -204,7 +288,7 @@ fn leaf(
         kind: "client".to_owned(),
         cert_path: client.cert.clone(),
         key_path: client.key.clone(),
-        replace,
+        replace: false,
         keeps_key: false,
         expect: None,
         subject: request.subject.to_string(),

@@ -1,18 +1,20 @@
 //! Lists the certificates that the control plane and the kubelets use, and who reads each.
 //!
-//! Invariant: no directory is searched. A stray file may be a backup, or a certificate that should
-//! end.
+//! Invariant: no directory is searched, except etcdha's own for applications. A stray file may be a
+//! backup, or a certificate that should end.
 
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
+use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::certificate_files::{
     APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateFiles, ETCD, KUBELET, SCHEDULER,
     kubernetes_dir,
 };
+use etcdha_inventory::revocation_lists::PortList;
 use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, Role, Scheme};
 use etcdha_pki::{ca_paths, key_beside, kinds_of};
 use etcdha_planner::frontend_files::CONFIG_DIR;
@@ -20,6 +22,7 @@ use etcdha_planner::member_files::{ca_in, pair_in};
 use etcdha_steps::certificate_file::chains;
 use zeroize::Zeroizing;
 
+use super::{applications, revocation_lists};
 use crate::Cluster;
 use crate::apiserver::nodes::find_manifest;
 use crate::hosts::ca_location::{ca_files, is_reachable, rotation_files};
@@ -98,7 +101,7 @@ impl Candidate {
     }
 }
 
-/// Reads the files of all nodes, and the operator's copies of etcd's.
+/// Reads the files of all nodes, the operator's copies of etcd's, and those of applications.
 ///
 /// # Errors
 /// A file of a host that answers can't be read.
@@ -112,7 +115,11 @@ pub fn read_certificate_files(spec: &Cluster) -> Result<CertificateFiles, FileEr
     };
     for (member, found) in spec.members.iter().zip(parallel_map(&spec.members, read)) {
         match found {
-            Some(files) => all.extend(files?),
+            Some(found) => {
+                let (files, ports) = found?;
+                all.extend(files);
+                inventory.lists.ports.extend(ports);
+            }
             None => inventory.unreachable.push(member.name.clone()),
         }
     }
@@ -136,7 +143,29 @@ pub fn read_certificate_files(spec: &Cluster) -> Result<CertificateFiles, FileEr
         }
     }
     inventory.files = distinct.into_iter().map(|found| found.file).collect();
+    inventory.lists.of_ca = revocation_lists::of_ca(spec)?;
+    add_applications(spec, &mut inventory)?;
     Ok(inventory)
+}
+
+fn add_applications(spec: &Cluster, inventory: &mut CertificateFiles) -> Result<(), FileError> {
+    for (mut application, client) in applications::find(&spec.pki, inventory)? {
+        let at = |path| Candidate::at(&operator_node(), path, true, &[]);
+        let mut files = Vec::new();
+        for candidate in [at(client.cert).with_key(Some(client.key)), at(client.ca)] {
+            files.extend(if_readable(candidate.read())?.flatten().map(|it| it.file));
+        }
+        let damage = files.iter().find_map(|file| {
+            let why = file.damage.as_ref()?;
+            Some(format!("{}: {why}", file.path.display()))
+        });
+        application.problem = application.problem.or(damage);
+        if application.problem.is_none() {
+            inventory.files.extend(files);
+        }
+        inventory.applications.push(application);
+    }
+    Ok(())
 }
 
 /// Returns the host that has a file.
@@ -157,13 +186,19 @@ pub(crate) fn locate(spec: &Cluster, path: &Path) -> (Node, PathBuf) {
     found.unwrap_or_else(|| (operator_node(), path.to_owned()))
 }
 
-fn of_member(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Candidate>, FileError> {
+fn of_member(
+    spec: &Cluster,
+    member: &MemberSpec,
+) -> Result<(Vec<Candidate>, Vec<PortList>), FileError> {
     let (node, directory) = (spec.node(member), kubernetes_dir(spec));
-    let mut files = if member.is_worker() {
-        Vec::new()
-    } else {
-        of_etcd(spec, member, &node)?
-    };
+    let (mut files, mut ports) = (Vec::new(), Vec::new());
+    if !member.is_worker() {
+        let setup = read_setup(spec, member, &node)?.filter(|_| member.roles.contains(&Role::Etcd));
+        files = of_etcd(spec, member, &node, setup.as_ref());
+        if let Some(setup) = &setup {
+            ports = revocation_lists::of_member(spec, member, &node, setup)?;
+        }
+    }
     let apiserver = match find_manifest(&node, member, spec)? {
         FoundManifest::One(manifest) => Some(manifest.settings),
         _ => None,
@@ -203,24 +238,26 @@ fn of_member(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Candidate>, File
         false,
         &[],
     ));
-    files
-        .into_iter()
-        .filter_map(|it| it.read().transpose())
-        .collect()
+    let files = files.into_iter().filter_map(|it| it.read().transpose());
+    Ok((files.collect::<Result<_, _>>()?, ports))
 }
 
-fn of_etcd(spec: &Cluster, member: &MemberSpec, node: &Node) -> Result<Vec<Candidate>, FileError> {
+fn of_etcd(
+    spec: &Cluster,
+    member: &MemberSpec,
+    node: &Node,
+    setup: Option<&EtcdSetup>,
+) -> Vec<Candidate> {
     let mut files = declared(spec, member, node, &spec.pki.host_dir);
-    let setup = read_setup(spec, member, node)?.filter(|_| member.roles.contains(&Role::Etcd));
     for (prefix, url) in [
         ("", spec.client_url(member).0),
         ("peer-", spec.peer_url(member).0),
     ] {
         let named = |flag: &str, readers| {
-            let path = setup.as_ref()?.file(&format!("{prefix}{flag}"))?;
+            let path = setup?.file(&format!("{prefix}{flag}"))?;
             let key = flag
                 .strip_suffix("cert-file")
-                .and_then(|start| setup.as_ref()?.file(&format!("{prefix}{start}key-file")));
+                .and_then(|start| setup?.file(&format!("{prefix}{start}key-file")));
             Some(
                 Candidate::at(node, path.to_owned(), true, readers)
                     .with_key(key.map(Path::to_owned)),
@@ -236,7 +273,7 @@ fn of_etcd(spec: &Cluster, member: &MemberSpec, node: &Node) -> Result<Vec<Candi
         files.extend(named("client-cert-file", &[]));
         files.extend(named("trusted-ca-file", &[ETCD]));
     }
-    Ok(files)
+    files
 }
 
 /// etcdha itself connects with these, if they exist.

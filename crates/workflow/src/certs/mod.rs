@@ -1,5 +1,6 @@
 //! Workflows for certificates: issuing, checking, showing and revoking them.
 
+pub(crate) mod applications;
 pub(crate) mod chain;
 pub mod check;
 pub mod check_running;
@@ -15,6 +16,7 @@ pub mod on_host;
 pub(crate) mod paths;
 pub(crate) mod peer_ca;
 pub(crate) mod retired;
+pub(crate) mod revocation_lists;
 pub mod revoke;
 pub mod rotation_file;
 pub(crate) mod servers;

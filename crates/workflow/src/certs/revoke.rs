@@ -1,13 +1,17 @@
 //! `certs revoke`: maintains the CA's revocation list (CRL), in the format that etcd reads.
 //!
+//! The next list has the entries of all lists in the cluster, so none is lost with the CA's host or by
+//! a rotation. `cert_lifetime/revocation.rs` has the members enforce it.
+//!
 //! Invariant: a certificate is only revoked by its own CA. etcd compares only serial numbers, so
 //! listing another CA's serial would revoke whichever certificate of this CA has the same one.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::Node;
+use etcdha_inventory::revocation_lists::{PortList, RevocationLists};
 use etcdha_model::{CaFiles, PkiSpec, Refusal, RefusalId};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{
@@ -15,14 +19,16 @@ use etcdha_pki::{
     format_lifetime,
 };
 use etcdha_planner::commands::issue::local_step;
-use etcdha_steps::{Action, CopyCrl, CrlParams, CrlWrite, FileExpectation, Plan, Transient};
+use etcdha_steps::{
+    Action, CaTarget, CopyCrl, CrlParams, CrlWrite, FileExpectation, Plan, Transient,
+};
 use jiff::{SignedDuration, Timestamp};
 use zeroize::Zeroizing;
 
+use super::applications::predecessors;
 use super::issuing::load_declared_authority;
 use super::sign::{absolute, ca_unusable};
 use crate::hosts::ca_location::{CaFallback, ca_files};
-use crate::hosts::files::operator_node;
 
 /// The operator's options.
 #[derive(Clone, Debug)]
@@ -59,11 +65,44 @@ pub struct RevokeObservation {
     pub targets: Vec<Target>,
     /// The CA that signs.
     pub authority: CertificateAuthority,
-    /// The only node of the plan's context.
-    pub context_nodes: Vec<Node>,
+    /// The lists of the members' ports that trust this CA.
+    ports: Vec<PortList>,
     expect: FileExpectation,
     copy_is_current: bool,
     was_pem: bool,
+}
+
+impl RevokeObservation {
+    fn lists(&self) -> impl Iterator<Item = &RevocationList> {
+        let of_ports = self.ports.iter().filter_map(|port| port.list.as_ref());
+        self.before.iter().chain(of_ports)
+    }
+
+    /// The serial numbers of the next list.
+    pub fn serials(&self) -> BTreeSet<Serial> {
+        let entries = self.lists().flat_map(RevocationList::entries);
+        let named = self.targets.iter().map(|target| &target.serial);
+        entries
+            .map(|entry| &entry.serial)
+            .chain(named)
+            .cloned()
+            .collect()
+    }
+
+    /// The members' files that get the next list. An empty one goes only where a flag names it.
+    fn copies(&self) -> Vec<&PortList> {
+        let is_empty = self.serials().is_empty();
+        let ports = self.ports.iter();
+        ports
+            .filter(|port| !is_empty || port.missing_value.is_none())
+            .collect()
+    }
+
+    fn is_list_due(&self) -> bool {
+        let serials = self.serials();
+        let is_listed = |serial| self.before.as_ref().is_some_and(|it| it.contains(serial));
+        !serials.iter().all(is_listed) || !self.copies().iter().all(|it| it.has_all(&serials))
+    }
 }
 
 /// A certificate to be revoked.
@@ -109,20 +148,37 @@ pub(crate) fn crl_path(ca: &CaFiles) -> PathBuf {
     ca.cert.with_extension("crl")
 }
 
-/// Reads the CA, its CRL and the certificates.
+/// Reads the CA, its CRL and the certificates. `lists` are those of the cluster, if it is known.
 ///
 /// # Errors
 /// If a file can't be read or does not belong to this CA.
-pub fn observe(options: &RevokeOptions) -> Result<RevokeObservation, RevokeError> {
+pub fn observe(
+    options: &RevokeOptions,
+    lists: &RevocationLists,
+) -> Result<RevokeObservation, RevokeError> {
     let files = ca_files(&options.pki);
     let passphrase = options.passphrase.as_deref().map(String::as_str);
     let authority =
         load_declared_authority(&options.hosts, &files, passphrase).map_err(ca_unusable)?;
     let crl_path = options.crl.clone().unwrap_or_else(|| crl_path(&files));
     let bytes = files::read_optional(options.hosts.resolve(&crl_path))?;
+    let mut ports = lists.ports.clone();
+    ports.retain(|port| authority.is_trusted_by(&port.trusted));
+    // After a rotation, the cluster's own list is that of the former CA.
+    let is_clusters = |list: &RevocationList| {
+        options.crl.is_none() || ports.iter().any(|port| port.list.as_ref() == Some(list))
+    };
     let before = bytes
         .as_deref()
-        .map(|bytes| RevocationList::from_bytes(bytes, &authority))
+        .map(
+            |bytes| match RevocationList::from_bytes(bytes, &authority) {
+                Err(error @ CrlError::OtherIssuer { .. }) => {
+                    let list = RevocationList::unverified(bytes).ok();
+                    list.filter(is_clusters).ok_or(error)
+                }
+                verified => verified,
+            },
+        )
         .transpose()
         .map_err(|error| RevokeError::List {
             path: crl_path.clone(),
@@ -146,7 +202,7 @@ pub fn observe(options: &RevokeOptions) -> Result<RevokeObservation, RevokeError
         crl_path,
         before,
         authority,
-        context_nodes: vec![operator_node()],
+        ports,
         expect,
     })
 }
@@ -170,6 +226,10 @@ fn targets(
     for path in &options.certificates {
         let (serial, subject) = own_certificate(path, authority)?;
         add(serial, Some((path.clone(), subject)));
+        // The application may not have been given its latest certificate.
+        for (path, old) in predecessors(path, Timestamp::now())? {
+            add(old.serial, Some((path, old.subject.text)));
+        }
     }
     for serial in &options.serials {
         add(serial.clone(), None);
@@ -210,20 +270,14 @@ pub fn plan(options: &RevokeOptions, observation: &RevokeObservation, now: Times
         .filter(|t| !t.is_listed)
         .collect();
     let is_new = observation.before.is_none();
-    let makes_list = !added.is_empty() || options.refresh;
+    let makes_list = options.refresh || observation.is_list_due();
     let mut steps = Vec::new();
     let mut notes = Vec::new();
     if makes_list {
-        let number = observation
-            .before
-            .as_ref()
-            .map_or(0, RevocationList::number);
-        let number = number.saturating_add(1).to_string();
         steps.push(local_step(Action::WriteCrl(list(
             options,
             observation,
             &added,
-            number,
             now,
         ))));
         if !observation.authority.signs_crls() {
@@ -269,7 +323,6 @@ fn list(
     options: &RevokeOptions,
     observation: &RevokeObservation,
     added: &[&Target],
-    number: String,
     now: Timestamp,
 ) -> CrlWrite {
     let revoked = added.iter().map(|target| Revocation {
@@ -278,10 +331,20 @@ fn list(
         reason: options.reason,
         invalid_since: None,
     });
+    let before = observation.lists().max_by_key(|list| list.number());
+    let earlier = observation.lists().flat_map(RevocationList::entries);
+    let copies = observation.copies().into_iter().map(|port| CaTarget {
+        on: port.node.to_string(),
+        path: port.path.clone(),
+    });
+    let mut copies = Vec::from_iter(copies);
+    copies.dedup();
+    let number = before.map_or(0, RevocationList::number).saturating_add(1);
     CrlWrite {
+        copies,
         path: absolute(&observation.crl_path),
         expect: observation.expect.clone(),
-        number,
+        number: number.to_string(),
         serials: added
             .iter()
             .map(|target| target.serial.to_string())
@@ -289,20 +352,24 @@ fn list(
         reason: options.reason.map(|reason| reason.to_string()),
         lifetime: format_lifetime(options.lifetime),
         order: Transient::new(CrlParams {
-            before: observation.before.clone(),
-            revoked: revoked.collect(),
+            before: before.cloned(),
+            revoked: earlier.cloned().chain(revoked).collect(),
             lifetime: options.lifetime,
         }),
     }
 }
 
 /// The list lies beside the CA that the cluster file names. A new one beside a copy of the CA would
-/// lack the earlier revocations.
+/// lack the earlier revocations, unless the members enforce them.
 ///
 /// # Errors
 /// `ca-unusable`, if such a copy is used.
-pub fn ensure_list_is_at_hand(fallback: Option<&CaFallback>) -> Result<(), Refusal> {
-    let Some(fallback) = fallback else {
+pub fn ensure_list_is_at_hand(
+    fallback: Option<&CaFallback>,
+    lists: &RevocationLists,
+) -> Result<(), Refusal> {
+    let is_enforced = |port: &PortList| port.missing_value.is_none() && port.list.is_some();
+    let Some(fallback) = fallback.filter(|_| !lists.ports.iter().any(is_enforced)) else {
         return Ok(());
     };
     let what = format!(

@@ -10,10 +10,10 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, stat};
 use etcdha_model::request::{SetupRequest, WorkflowRequest};
-use etcdha_model::{CaFiles, PkiSpec, RefusalId, advice, counted, node_path};
+use etcdha_model::{CaFiles, Host, PkiSpec, RefusalId, advice, counted, node_path};
 use etcdha_pki::inspect::{self, CertificateFacts, RequestFacts, ValidityStatus};
 use etcdha_pki::{
-    CertificateAuthority, CertificateKind, CsrError, IssueError, PairPaths, Profile, San,
+    CertificateAuthority, CertificateKind, CsrError, IssueError, Name, PairPaths, Profile, San,
     SignOverrides, SigningRequest, Strictness, TemplateFinding, TemplateSet, ca_of_request,
     kind_of_request, pairs_of_request, sign_request,
 };
@@ -49,6 +49,8 @@ pub struct SignOptions {
     pub profile: Option<String>,
     /// Names and addresses instead of those in the request.
     pub names: Option<Vec<San>>,
+    /// The name that only a peer's certificate may be valid for.
+    pub peer_name: String,
     /// Whether existing certificates are replaced.
     pub replace: bool,
     /// How close to expiry a certificate stops counting as valid.
@@ -246,6 +248,7 @@ impl Signer<'_> {
                 ),
             )
         })?;
+        self.ensure_no_peer_name(path, kind, &trial)?;
         let (layout, pair) = self.pair_paths(path)?;
         ensure_matching_key(path, &pair, &request)?;
         let ca_path = match kind {
@@ -271,6 +274,31 @@ impl Signer<'_> {
             profile,
             overrides,
         })
+    }
+
+    /// Go before 1.15 takes the common name for a host name too, if a certificate has no other.
+    fn ensure_no_peer_name(
+        &self,
+        path: &Path,
+        kind: Option<CertificateKind>,
+        trial: &CertificateFacts,
+    ) -> Result<(), Refusal> {
+        let name = &self.options.peer_name;
+        let mut as_old_go_reads_it = trial.clone();
+        let subject = Name::from_der(&trial.subject.der).ok();
+        let common_name = subject.and_then(|it| it.common_name());
+        as_old_go_reads_it.extensions.names.dns.extend(common_name);
+        let host = name.parse().unwrap_or_else(|_| Host::Dns(name.clone()));
+        if kind == Some(CertificateKind::Peer) || !inspect::covers(&as_old_go_reads_it, &host) {
+            return Ok(());
+        }
+        let what = format!(
+            "{}: the certificate would be valid for {name}, by which the members know their peers",
+            path.display()
+        );
+        let fix =
+            "make the request without that name; for a member's peer certificate: --kind peer";
+        Err(Refusal::new(RefusalId::RequestRefused, what, fix))
     }
 
     /// Returns the pair's paths: those whose key is beside the request, or else the layout's.

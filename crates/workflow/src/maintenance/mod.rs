@@ -5,6 +5,7 @@
 
 pub mod alarm;
 pub mod compact;
+pub mod settings;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

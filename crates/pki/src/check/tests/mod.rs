@@ -345,13 +345,15 @@ fn the_cluster_file_says_what_a_member_must_hold() {
 
 #[test]
 fn every_rule_has_a_case() {
-    // One rule needs a running server.
+    // Two rules need a running server.
     let cases = concat!(
         include_str!("mod.rs"),
+        include_str!("../../../../../tests/e2e/certs/revoke.rs"),
         include_str!("../../../../../tests/e2e/maintenance/authority.rs")
     );
     for rule in Rule::ALL {
         let found = cases.contains(&format!("{} error ", rule.id()))
+            || cases.contains(&format!("error {} ", rule.id()))
             || cases.contains(&format!("{} warning ", rule.id()));
         assert!(found, "{} {}", rule.id(), rule.name());
     }

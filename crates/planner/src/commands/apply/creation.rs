@@ -182,7 +182,9 @@ fn certificates(
         existing: Existing::ReplaceInvalid,
         new_keys: false,
     });
-    issue::plan(&Planning { spec, ..wanted }, &found)
+    let mut plan = issue::plan(&Planning { spec, ..wanted }, &found)?;
+    plan.steps.extend(hosts.first_list.clone());
+    Ok(plan)
 }
 
 /// Returns the prefix of the keys that the apiservers of a new cluster write.

@@ -4,8 +4,12 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use etcdha_inventory::node_setup::FoundFile;
-use etcdha_manifest::member_lists::{with_accepted_codes, with_ca, with_scalar, with_setting};
-use etcdha_model::{CaFiles, ClusterSpec, Endpoint, EtcdVersion, Refusal, RefusalId};
+use etcdha_manifest::EtcdSettings;
+use etcdha_manifest::etcd_release::settings_of;
+use etcdha_manifest::member_lists::{
+    with_accepted_codes, with_ca, with_extra_args, with_scalar, with_setting,
+};
+use etcdha_model::{CaFiles, ClusterSpec, Endpoint, EtcdVersion, ExtraArg, Refusal, RefusalId};
 use etcdha_steps::{FileExpectation, WriteFile};
 
 /// What the file lacks.
@@ -19,17 +23,27 @@ pub struct Defaults {
     pub accept: Option<Vec<u16>>,
     /// The release of the program with which a new etcd starts.
     pub release: Option<EtcdVersion>,
+    /// Flags that `etcd.extraArgs` lacks.
+    pub settings: EtcdSettings,
 }
 
 /// The answer of an apiserver that refuses anonymous requests.
 pub const UNAUTHORIZED: u16 = 401;
 
 impl Defaults {
+    pub fn of_settings(settings: EtcdSettings) -> Self {
+        Self {
+            settings,
+            ..Self::default()
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.endpoint.is_none()
             && self.ca.is_none()
             && self.accept.is_none()
             && self.release.is_none()
+            && self.settings.is_empty()
     }
 
     /// Returns the step that writes them into the cluster file at `path`.
@@ -60,6 +74,13 @@ impl Defaults {
         if let Some(release) = &self.release {
             names.push(format!("etcd.version {release}"));
             fixes.push(format!("etcd.version: {release}"));
+        }
+        if !self.settings.is_empty() {
+            let flags = self.settings.keys().map(|flag| format!("--{flag}"));
+            names.push(Vec::from_iter(flags).join(", "));
+            let item = |(flag, value)| format!("{{name: {flag}, value: {value:?}}}");
+            let items = Vec::from_iter(self.settings.iter().map(item)).join(", ");
+            fixes.push(format!("{items} in the list etcd.extraArgs"));
         }
         let names = names.join(" and ");
         let text = std::str::from_utf8(&file.bytes).ok();
@@ -103,7 +124,15 @@ impl Defaults {
         if let Some(release) = &self.release {
             text = with_scalar(&text, Some("etcd"), "version", Some(&release.to_string()))?;
         }
-        (ClusterSpec::parse(&text).ok()?.spec == wanted).then_some(text)
+        if !self.settings.is_empty() {
+            text = with_extra_args(&text, &settings_of(&wanted.etcd.extra_args))?;
+        }
+        let mut found = ClusterSpec::parse(&text).ok()?.spec;
+        // The edit may put the flags in another order.
+        for spec in [&mut found, &mut wanted] {
+            spec.etcd.extra_args.sort_by(|a, b| a.name.cmp(&b.name));
+        }
+        (found == wanted).then_some(text)
     }
 
     pub fn set(&self, spec: &mut ClusterSpec) {
@@ -124,6 +153,9 @@ impl Defaults {
                 spec.etcd.image = spec.default_etcd_image();
             }
         }
+        let added = self.settings.clone().into_iter();
+        let added = added.map(|(name, value)| ExtraArg { name, value });
+        spec.etcd.extra_args.extend(added);
     }
 }
 #[cfg(test)]
@@ -146,10 +178,11 @@ mod tests {
             }),
             accept: Some(vec![401]),
             release: Some(EtcdVersion::new(3, 6, 4)),
+            settings: [("max-wals".to_owned(), "7".to_owned())].into(),
         };
         let before = generated.render();
         let after = defaults.edited(&before).unwrap();
-        assert_eq!(after.lines().count(), before.lines().count() + 4);
+        assert_eq!(after.lines().count(), before.lines().count() + 5);
         // The file of `discover` lacks the sections, too.
         assert!(defaults.edited(&generated.render_short()).is_some());
     }

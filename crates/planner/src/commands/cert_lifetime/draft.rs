@@ -15,6 +15,8 @@ use etcdha_steps::{Action, Plan, ReplaceCertificates, Step, Transient, VerifySer
 use jiff::Timestamp;
 
 use super::Renewal;
+use super::applications::{handover, keep_replaced};
+use crate::rolling::MemberEdit;
 
 pub(super) struct Draft<'a> {
     pub(super) request: &'a Renewal<'a>,
@@ -22,6 +24,8 @@ pub(super) struct Draft<'a> {
     pub(super) stored: CertificateFiles,
     /// The programs that have to restart.
     pub(super) due: BTreeSet<(NodeName, &'static str)>,
+    /// The flags with which members restart.
+    pub(super) edits: BTreeMap<NodeName, MemberEdit>,
     pub(super) plan: Plan,
     /// Sentences on what the command is asked to do, and the plan leaves undone.
     pub(super) exceptions: Vec<String>,
@@ -38,6 +42,7 @@ impl<'a> Draft<'a> {
             observed,
             stored: observed.stored.clone(),
             due: BTreeSet::new(),
+            edits: BTreeMap::new(),
             plan: Plan::default(),
             exceptions: Vec::new(),
             missed_nodes: Vec::new(),
@@ -77,9 +82,17 @@ impl<'a> Draft<'a> {
         mut edit: impl FnMut(&CertificateFile, &mut Chain) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
         let mut by_node: BTreeMap<_, (Vec<_>, Vec<_>)> = BTreeMap::new();
+        let mut handovers = Vec::new();
         for file in &mut self.stored.files {
             let mut new = file.chains.clone();
             new.iter_mut().try_for_each(|chain| edit(file, chain))?;
+            if let Some(application) = self.observed.stored.application_of(file)
+                && let Some(old) = file.certificates().next()
+                && !new.iter().flatten().any(|held| held == old)
+            {
+                self.plan.steps.push(keep_replaced(&file.path, old));
+                handovers.push(handover(&application.name, &file.path));
+            }
             if new != file.chains {
                 let old = std::mem::replace(&mut file.chains, new.clone());
                 by_node
@@ -92,6 +105,9 @@ impl<'a> Draft<'a> {
                         .map(|reader| (file.node.clone(), *reader)),
                 );
             }
+        }
+        for sentence in handovers {
+            self.note(sentence);
         }
         self.due
             .retain(|key| self.observed.programs.contains_key(key));

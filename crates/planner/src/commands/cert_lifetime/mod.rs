@@ -16,12 +16,14 @@
 //! or of this process for local files. Nothing is written before the plan is applied, and these values
 //! are `Transient`, so no receipt has them.
 
+pub mod applications;
 pub mod draft;
 pub mod keys;
 mod preflight;
 pub mod renew;
 mod restarts;
 mod returned;
+pub mod revoke;
 pub mod rotate;
 pub mod rotated_ca;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::draft::Draft;
 use crate::credentials::{ADMIN_CONF, kubeconfigs};
 use crate::guards::next_start::ensure_restart_keeps_members;
 use crate::request::Request;
-use crate::rolling::{Apiserver, MemberEdit, RollingCluster, controller_manager};
+use crate::rolling::{Apiserver, RollingCluster, controller_manager};
 
 impl Draft<'_> {
     /// Takes a program from those that are due.
@@ -56,7 +56,8 @@ impl Draft<'_> {
         for member in observed.in_turn() {
             let name = &member.spec.name;
             if self.due.remove(&(name.clone(), ETCD)) {
-                rolling.restart(member.restart(&observed.options, &MemberEdit::default())?)?;
+                let edit = self.edits.remove(name).unwrap_or_default();
+                rolling.restart(member.restart(&observed.options, &edit)?)?;
                 if observed.surroundings.dependent_apiserver(name).is_some()
                     && member.host()?.setup.service.is_none()
                 {

@@ -4,6 +4,9 @@
 //! accepted under either CA, so one round of restarts is enough. Without it, or to give other
 //! clients time, a first round makes everybody trust both.
 //!
+//! If applications have certificates from etcdha, a run stops after that first round, as with
+//! `--keep-old`: only a person can give them their new files.
+//!
 //! The probes, and etcdha's own connections, use certificates from the new CA for the old keys. Those are
 //! never stored.
 
@@ -14,6 +17,7 @@ use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_steps::certificate_file::{Chain, pem};
 use etcdha_steps::{Action, Plan, StorePart, Transient, TrustProbe, VerifyTrust};
 
+use super::applications::handovers;
 use super::draft::{Draft, Successors, is_leaf_of, same_lifetime};
 use super::rotated_ca::has_other_ca;
 use super::{Renewal, Stop, ensure_intact};
@@ -35,6 +39,8 @@ pub struct Planned {
     pub is_last: bool,
     /// True if it replaces a separate CA for peers.
     pub is_for_peers: bool,
+    /// What the operator has to do for each application before the next part.
+    pub handovers: Vec<String>,
 }
 
 /// How far the steps that were added to a draft take the rotation.
@@ -83,8 +89,14 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
                 request.spec.etcd.client_port,
                 rotated,
             ),
+            handovers: Vec::new(),
         });
     }
+    let is_stop_due = !was_last && waits_for_applications(request, rotation);
+    let options = RotateOptions {
+        keep_old: options.keep_old || is_stop_due,
+        ..options
+    };
     let Progress {
         own_chain,
         is_last,
@@ -101,6 +113,29 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
         is_beginning: rotation.begin.is_some(),
         is_last,
         is_for_peers,
+        handovers: if is_stop_due {
+            handovers(&request.found.stored)
+        } else {
+            Vec::new()
+        },
+    })
+}
+
+/// Returns true if applications rely on the old CA, and no run has yet ended with new files for them.
+fn waits_for_applications(request: &Renewal<'_>, rotation: &RotationState) -> bool {
+    let (found, stored) = (request.found, &request.found.stored);
+    // The new key is installed in the last step before the stop.
+    let has_stopped =
+        found.authority(&rotation.new).is_some() && request.options.interrupted.is_none();
+    let files = stored.files.iter();
+    let mut of_applications = files.filter(|file| stored.application_of(file).is_some());
+    of_applications.any(|file| {
+        let is_from = |ca| file.certificates().any(|held| is_leaf_of(held, ca));
+        let gets_key = found
+            .new_keys
+            .contains_key(&(file.node.clone(), file.path.clone()));
+        let is_old = is_from(&rotation.old);
+        (is_old && gets_key) || (!has_stopped && (is_old || is_from(&rotation.new)))
     })
 }
 
@@ -143,7 +178,7 @@ pub(super) fn add_steps<'a>(
     }
     let is_last = !options.keep_old && (planner.cross.is_some() || !has_old_leaves);
     let spares_clients = options.keep_old && (planner.cross.is_some() || !has_old_leaves);
-    let is_for_peers = planner.check_scope(options, spares_clients)?;
+    let is_for_peers = planner.check_scope(options, spares_clients, has_old_leaves)?;
     planner.draft.plan.steps.extend(rotation.begin.clone());
     // The key is installed after the restarts. Without a receipt, nothing shows which of them are
     // done.
@@ -180,6 +215,7 @@ impl Planner<'_, '_> {
         &mut self,
         options: RotateOptions,
         spares_clients: bool,
+        has_old_leaves: bool,
     ) -> Result<bool, Refusal> {
         let etcd = &self.draft.request.spec.etcd;
         let is_for_peers = self.has_other_ca(etcd.client_port);
@@ -191,8 +227,14 @@ impl Planner<'_, '_> {
                 .note("Only the CA for peers is replaced. Clients keep theirs.");
         } else {
             let are_allowed = options.allow_other_clients || spares_clients;
+            let mut clients = self.rotation.other_clients.clone();
+            // Without a cross certificate, they can't verify the members' new certificates.
+            if has_old_leaves && self.cross.is_none() {
+                let applications = self.draft.observed.stored.accepted_applications();
+                clients.extend(applications.map(|it| format!("the application {}", it.name)));
+            }
             self.draft
-                .note(other_clients(&self.rotation.other_clients, are_allowed)?);
+                .note(other_clients(&clients, are_allowed, has_old_leaves)?);
         }
         if self.has_other_ca(etcd.peer_port) {
             self.draft.note(
@@ -408,7 +450,11 @@ impl Planner<'_, '_> {
 }
 
 /// Returns the note on the clients that get no new certificates from etcdha.
-fn other_clients(found: &[String], are_allowed: bool) -> Result<String, Refusal> {
+fn other_clients(
+    found: &[String],
+    are_allowed: bool,
+    is_first_part: bool,
+) -> Result<String, Refusal> {
     if found.is_empty() {
         return Ok(
             "No other host is connected to etcd now. Jobs, and other programs on these hosts, \
@@ -423,7 +469,11 @@ fn other_clients(found: &[String], are_allowed: bool) -> Result<String, Refusal>
     if are_allowed {
         return Ok(what);
     }
-    let fix = "if the old CA has its key and no pathlen 0, --keep-old gives them time; to go on \
-             all the same: --allow-other-clients";
+    let fix = if is_first_part {
+        "if the old CA has its key and no pathlen 0, --keep-old gives them time; to go on all the \
+         same: --allow-other-clients"
+    } else {
+        "once they have these, add --allow-other-clients"
+    };
     Err(Refusal::new(RefusalId::OtherClients, what, fix))
 }

@@ -5,9 +5,14 @@ use std::collections::BTreeMap;
 
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_model::{ClusterSpec, NodeName, Scheme, Topology};
+use etcdha_pki::PEER_NAME_FLAG;
 
 use crate::Request;
-use crate::findings::{Finding, FindingId, Fix};
+use crate::findings::{Danger, Finding, FindingId, Fix};
+use crate::plain_etcd::{RETENTION_FLAG, lacking_on_members, running_members};
+
+const NO_COMPACTION: &str =
+    "no member compacts the history, so the database grows with every write";
 
 /// The settings that make a member answer differently from its peers, each with its default.
 const SHARED: [(&str, &str); 6] = [
@@ -20,21 +25,25 @@ const SHARED: [(&str, &str); 6] = [
 ];
 
 pub(super) fn findings(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
-    let members = spec.etcd_members().filter_map(|member| {
-        let host = inventory.host(&member.name)?;
-        // A host whose etcd does not run may have a package's defaults, and has yet to join.
-        host.process.known()?;
-        let setup = host
-            .setup
-            .known()
-            .filter(|setup| !setup.settings.is_empty())?;
-        Some((&member.name, setup))
-    });
-    let members: Vec<_> = members.collect();
+    let members = running_members(inventory, spec);
     let mut found = Vec::from_iter(plain_http(&members));
-    // An apiserver compacts every five minutes by itself.
-    if spec.control_planes().next().is_none() {
+    let lacking = lacking_on_members(inventory, spec);
+    let add_lacking = || Request::ApplySettings { names: Vec::new() };
+    if lacking.contains_key(RETENTION_FLAG) {
+        let finding = Finding::new(FindingId::NoCompaction, NO_COMPACTION);
+        found.push(
+            finding
+                .with_danger(Danger::Warning)
+                .with_request(add_lacking()),
+        );
+    } else if spec.control_planes().next().is_none() {
+        // An apiserver compacts every five minutes by itself.
         found.extend(no_compaction(&members));
+    }
+    if lacking.contains_key(PEER_NAME_FLAG) {
+        let message =
+            "the peer port accepts the certificate of any application, and checks no user";
+        found.push(Finding::new(FindingId::PeerPortOpen, message).with_request(add_lacking()));
     }
     found.extend(data_unknown_to_kubeadm(inventory, spec, &members));
     found.extend(
@@ -80,8 +89,7 @@ fn no_compaction(members: &[(&NodeName, &EtcdSetup)]) -> Option<Finding> {
     if members.is_empty() || !members.iter().all(never_compacts) {
         return None;
     }
-    let message = "no member compacts the history, so the database grows with every write";
-    let finding = Finding::new(FindingId::NoCompaction, message).with_fix_if(
+    let finding = Finding::new(FindingId::NoCompaction, NO_COMPACTION).with_fix_if(
         "unless a client compacts",
         "add {name: auto-compaction-retention, value: 8h} to the list etcd.extraArgs",
     );

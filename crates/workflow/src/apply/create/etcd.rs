@@ -4,17 +4,20 @@ use etcdha_clients::etcd::connect_all;
 use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_inventory::nodes::{BareHosts, EtcdHost};
 use etcdha_inventory::{Fact, Inventory};
+use etcdha_manifest::EtcdSettings;
 use etcdha_model::host::DataDirState;
 use etcdha_model::{EtcdVersion, MemberSpec, NodeName, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
 use etcdha_planner::commands::apply::creation::{certificate_holders, key_prefix};
+use etcdha_planner::plain_etcd;
 use etcdha_planner::request::Existing;
 use jiff::Timestamp;
 
 use crate::apply::{ApplyRequest, declare};
-use crate::certs::generate::{self, CertsDestination, CertsRequest, GenError};
-use crate::certs::key_copies;
+use crate::certs::generate::{self, CertsDestination, CertsRequest};
 use crate::certs::on_host::ExpiryThreshold;
+use crate::certs::{key_copies, revocation_lists};
+use crate::hosts::ca_location::ca_files;
 use crate::hosts::etcd_service;
 use crate::{Cluster, ObserveError, new_host};
 
@@ -73,6 +76,26 @@ pub(crate) fn add_preparations(
     Ok(releases)
 }
 
+/// The files that an interrupted run has written are recognized only while the flags stay the same.
+fn is_before_first_unit(hosts: &[EtcdHost]) -> bool {
+    hosts.iter().all(|host| host.environment.is_none())
+}
+
+/// Returns the settings that the file of a new etcd without Kubernetes has yet to get.
+pub(crate) fn default_settings(
+    spec: &Cluster,
+    hosts: &[EtcdHost],
+) -> Result<EtcdSettings, ObserveError> {
+    if !is_before_first_unit(hosts) {
+        return Ok(EtcdSettings::new());
+    }
+    let ca = ca_files(&spec.pki);
+    let exists = |path| stat::exists(spec.hosts.resolve(path));
+    // A CA that does not exist yet is made by this run.
+    let can_sign = exists(&ca.key)? || !exists(&ca.cert)?;
+    Ok(plain_etcd::for_new_cluster(spec, can_sign))
+}
+
 /// Observes what `certs gen` needs to give these nodes the certificates that they lack.
 pub(crate) fn observe_certificates(
     request: &ApplyRequest,
@@ -90,11 +113,7 @@ pub(crate) fn observe_certificates(
         passphrase: request.add.passphrase.clone(),
         spec: spec.clone(),
     };
-    let found = generate::observe(&certs, Timestamp::now()).map_err(|error| match error {
-        GenError::File(error) => ObserveError::from(error),
-        GenError::Issuing(error) => error.into(),
-        GenError::Host(refusal) => refusal.into(),
-    })?;
+    let found = generate::observe(&certs, Timestamp::now())?;
     Ok((certs, found))
 }
 
@@ -131,6 +150,13 @@ pub(crate) fn add_certificates(
     )?;
     let (_, found) = observe_certificates(request, &request.spec.with_spec(spec), nodes)?;
     inventory.issuance = Fact::Known(found.observed);
+    let has_no_masters = request.spec.control_planes().next().is_none();
+    if let Some(hosts) = inventory.bare_hosts.known_mut()
+        && has_no_masters
+        && is_before_first_unit(&hosts.external)
+    {
+        hosts.first_list = revocation_lists::first(&request.spec)?;
+    }
     Ok(found.authority)
 }
 

@@ -26,7 +26,7 @@ use crate::certs::signer::add_presented_issuers;
 use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
-use crate::{IssuingError, Refusal};
+use crate::{IssuingError, ObserveError, Refusal};
 
 /// The observed facts, with the CA and the nodes needed to apply the plan.
 #[derive(Debug)]
@@ -51,6 +51,16 @@ pub enum GenError {
     /// A host does not match the cluster file.
     #[error("inspect the hosts")]
     Host(#[from] Refusal),
+}
+
+impl From<GenError> for ObserveError {
+    fn from(error: GenError) -> Self {
+        match error {
+            GenError::File(error) => error.into(),
+            GenError::Issuing(error) => error.into(),
+            GenError::Host(refusal) => refusal.into(),
+        }
+    }
 }
 
 /// Inspects the CA and every pair.

@@ -54,6 +54,8 @@ pub struct Course {
     pub options: RotateOptions,
     /// What holds copies of old tokens.
     pub copies: Copies,
+    /// What the operator has to do for each application of etcd, if etcd's CA is among the keys.
+    pub handovers: Vec<String>,
     /// True if the old keys are still accepted afterwards.
     pub keeps_old: bool,
     /// True if it retires the keys of Kubernetes, and etcd's CA needs one more round of restarts.
@@ -77,8 +79,8 @@ fn facts_of(inventory: &Inventory) -> Result<(&KeyFacts, &KeyRotation), Refusal>
 }
 
 impl Course {
-    /// Decides how far the run goes. If copies of tokens are in use, it stops once by itself before the old
-    /// keys are retired.
+    /// Decides how far the run goes. If copies of tokens are in use, or applications have certificates of
+    /// etcd's CA, it stops once by itself before the old keys are retired.
     ///
     /// # Errors
     /// A fact is missing.
@@ -90,10 +92,16 @@ impl Course {
         let (facts, rotation) = facts_of(inventory)?;
         let done = rotation.record.done;
         let copies = Copies::of(facts, rotation);
+        let certificates = inventory.certificate_use.known();
+        let handovers = certificates
+            .filter(|_| rotation.record.keys.contains(&Key::EtcdCa))
+            .map(|found| super::applications::handovers(&found.stored))
+            .unwrap_or_default();
+        let needs_person = !copies.is_empty() || !handovers.is_empty();
         let was_to_stop = options.interrupted.is_some() && ends_of(options).is_empty();
         let has_not_stopped = done < Some(RotationStage::Use) || was_to_stop;
         let keeps_old = done != Some(RotationStage::Retire)
-            && (rotate.keep_old || (!copies.is_empty() && has_not_stopped));
+            && (rotate.keep_old || (needs_person && has_not_stopped));
         let mut stages = RotationStage::ALL.to_vec();
         // The last stage also removes the record, so it is never over while that exists.
         stages.retain(|stage| match stage {
@@ -105,6 +113,7 @@ impl Course {
             stages,
             options: rotate,
             copies,
+            handovers,
             keeps_old,
             leaves_etcd_ca: false,
         })

@@ -131,6 +131,7 @@ fn next_steps(course: &Course) -> Vec<String> {
             names(plugins)
         ));
     }
+    lines.extend(course.handovers.iter().cloned());
     lines.push(format!(
         "Then lock the old keys out: {}",
         CertificateRequest::FINISH_ROTATION

@@ -100,7 +100,11 @@ impl Planner<'_> {
             self.mark_due(&[APISERVER]);
         }
         if self.needs_restart_to_load() || self.course.keeps_old {
-            self.rotate_etcd_ca(self.course.options)?;
+            let waits = self.course.keeps_old && !self.course.handovers.is_empty();
+            self.rotate_etcd_ca(RotateOptions {
+                keep_old: self.course.options.keep_old || waits,
+                ..self.course.options
+            })?;
         }
         if self.has(Key::Ca) {
             self.mark_due(&[KUBELET, CONTROLLER_MANAGER, SCHEDULER]);

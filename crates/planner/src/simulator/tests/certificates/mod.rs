@@ -10,7 +10,7 @@ pub(crate) mod masters;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_inventory::certificate_files::{CertificateFiles, ETCD};
+use etcdha_inventory::certificate_files::{Application, CertificateFile, CertificateFiles, ETCD};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
@@ -265,6 +265,46 @@ fn a_rotation_can_be_killed_after_every_step_and_replaces_only_its_own_ca() {
             }
         });
     }
+}
+
+#[test]
+fn a_rotation_stops_for_an_application_wherever_its_first_run_is_killed() {
+    let mut start = Pki::USUAL.inventory();
+    let stored = &mut start.certificate_use.known_mut().unwrap().stored;
+    let cert = std::path::PathBuf::from("/pki/clients/billing/client.crt");
+    let deployed = stored.files[0].chains[0].clone();
+    stored.files.push(CertificateFile {
+        path: cert.clone(),
+        shown: cert.clone(),
+        servers: Vec::new(),
+        ..stored.files[0].clone()
+    });
+    stored.applications.push(Application {
+        name: "billing".to_owned(),
+        cert,
+        problem: None,
+    });
+    prepare_rotation(&mut start, false);
+    let request = Request::Certificates(CertificateRequest::RotateCa(RotateOptions::default()));
+    let fresh = Options::default();
+    let is_accepted = |cluster: &Cluster| {
+        let mut bundles = cluster.loaded.values();
+        bundles.all(|trusted| is_trusted(&deployed, trusted))
+    };
+    let mut running = Cluster::new(start);
+    let first = running.plan(&request, &fresh);
+    let with_receipt = continuing(&request, &fresh, &first, &running.simulator.inventory);
+    for step in &first.steps {
+        running.apply(step);
+        let mut killed = running.clone();
+        killed.simulator.settle();
+        let rest = killed.plan(&request, &with_receipt);
+        rest.steps.iter().for_each(|step| killed.apply(step));
+        assert!(is_accepted(&killed), "after {}", step.action);
+    }
+    running.simulator.settle();
+    running.finish(&request, &fresh);
+    assert!(!running.is_rotating() && !is_accepted(&running));
 }
 
 #[test]
