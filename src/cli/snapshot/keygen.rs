@@ -1,6 +1,6 @@
 //! `etcdha snapshot keygen`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_backup::key::{BackupKey, ensure_key};
@@ -9,7 +9,7 @@ use etcdha_model::shell_word;
 use serde::Serialize;
 
 use super::source::source_error;
-use crate::cli::error::Outcome;
+use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, sanitize};
@@ -32,45 +32,68 @@ pub(super) struct KeygenArgs {
     file: PathBuf,
 }
 
-struct KeyReport<'a> {
-    path: &'a PathBuf,
+/// A backup key in a file on this machine.
+pub(in crate::cli) struct KeyFile {
+    path: PathBuf,
     key: BackupKey,
 }
 
-impl Report for KeyReport<'_> {
+/// Writes a new backup key to `path`, or reads the one that is there. It never replaces a file.
+///
+/// # Errors
+/// The file can't be written, or it exists and is not a key.
+pub(in crate::cli) fn ensure_key_file(path: &Path) -> Result<KeyFile, CliError> {
+    Ok(KeyFile {
+        path: path.to_owned(),
+        key: ensure_key(path).map_err(source_error)?,
+    })
+}
+
+impl KeyFile {
+    /// Returns the public key, as `backup.recipients` has it.
+    pub(in crate::cli) fn recipient(&self) -> String {
+        self.key.recipient.to_string()
+    }
+
+    /// Says where the key is, and that it must be kept.
+    pub(in crate::cli) fn advice(&self) -> String {
+        let path = shell_word(&self.path);
+        let path = sanitize(&path);
+        let place = if self.key.is_new {
+            format!("The secret key is written to {path}.")
+        } else {
+            format!("{path} has a secret key already, which is kept.")
+        };
+        format!(
+            "{place} No backup can be restored without it. Keep a copy off the cluster's hosts, \
+             and keep it out of version control."
+        )
+    }
+}
+
+impl Report for KeyFile {
     const KIND: &'static str = "BackupKey";
 
     fn document(&self) -> impl Serialize {
         v1::BackupKey {
             path: self.path.display().to_string(),
-            recipient: self.key.recipient.to_string(),
+            recipient: self.recipient(),
             created: self.key.is_new,
         }
     }
 
     fn page(&self, page: &mut Page) {
-        let (path, recipient) = (shell_word(self.path), self.key.recipient);
-        let path = sanitize(&path);
-        page.line(if self.key.is_new {
-            format!("The secret key is written to {path}. Keep it off the cluster's hosts.")
-        } else {
-            format!("{path} has a secret key already, which is kept.")
-        });
+        let recipient = self.recipient();
+        page.line(self.advice());
         page.line(format!("Its recipient is {recipient}"));
         page.hint(format!(
             "Next: {}",
-            SnapshotRequest::SaveEncrypted {
-                recipient: recipient.to_string()
-            }
+            SnapshotRequest::SaveEncrypted { recipient }
         ));
     }
 }
 
 pub(super) fn run(args: &KeygenArgs, output: &Output) -> Outcome {
-    let key = ensure_key(&args.file).map_err(source_error)?;
-    output.emit(&KeyReport {
-        path: &args.file,
-        key,
-    })?;
+    output.emit(&ensure_key_file(&args.file)?)?;
     Ok(ExitCode::Done)
 }

@@ -7,7 +7,7 @@ mod extract;
 mod hashkv;
 mod inspect;
 mod intact;
-mod keygen;
+pub(super) mod keygen;
 mod list;
 pub(super) mod moment;
 mod moment_args;

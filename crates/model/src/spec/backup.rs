@@ -164,6 +164,19 @@ serialize_as_text!(TimeOfDay);
 serialize_as_text!(Compression);
 
 impl BackupSpec {
+    /// The directory on each host that gets the backups, unless another location is named.
+    pub const USUAL_DIRECTORY: &'static str = "/var/backups/etcd";
+
+    /// Creates the section that a cluster gets by default: backups in the usual directory, with the
+    /// usual retention, encrypted for `recipient`.
+    pub fn encrypted_for(recipient: String) -> Self {
+        Self {
+            keep: KeepSpec::USUAL,
+            recipients: vec![recipient],
+            ..Self::new(SnapshotLocation::Path(Self::USUAL_DIRECTORY.into()))
+        }
+    }
+
     /// Creates a section that has only its location.
     pub fn new(location: SnapshotLocation) -> Self {
         Self {
@@ -188,6 +201,14 @@ impl BackupSpec {
 }
 
 impl KeepSpec {
+    /// The retention of a new schedule for which none is named.
+    pub const USUAL: Self = Self {
+        last: 4,
+        hourly: 0,
+        daily: 14,
+        weekly: 8,
+    };
+
     /// Returns each rule's key with its count.
     pub fn rules(self) -> [(&'static str, usize); 4] {
         [

@@ -47,7 +47,7 @@ pub(super) fn section(reader: &mut Reader<'_>, root: &Section<'_>) -> Option<Bac
     section.require(reader, "location", "s3://etcd-backups/prod");
     let location = section.parsed::<Location>(reader, "location", LOCATION);
     // With a valid stand-in for a wrong location, the other fields are still checked.
-    let stand_in = || SnapshotLocation::Path("/var/backups/etcd".into());
+    let stand_in = || SnapshotLocation::Path(BackupSpec::USUAL_DIRECTORY.into());
     let mut backup = BackupSpec::new(location.map_or_else(stand_in, |location| location.0));
     for (path, item) in section.list(reader, "copies") {
         let copy = reader::parse::<Location>(reader, &path, item, LOCATION);
