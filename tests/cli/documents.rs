@@ -9,6 +9,7 @@ use etcdha_testbed::documents::shape;
 use serde_json::Value;
 
 use crate::harness::{Sandbox, expect};
+use crate::released::releases_with;
 
 /// The directory of the output types, one file per topic.
 const TYPES: &str = "src/cli/output/json/v1";
@@ -68,9 +69,8 @@ fn camel(name: &str) -> String {
 fn no_field_of_a_release_is_gone() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let now = fields(&root.join(TYPES));
-    for release in fs::read_dir(root.join("tests/released")).unwrap() {
-        let known = release.unwrap().path().join("json-fields.txt");
-        let known = fs::read_to_string(known).unwrap();
+    for release in releases_with("json-fields.txt") {
+        let known = fs::read_to_string(release.join("json-fields.txt")).unwrap();
         assert!(known.lines().count() > 200);
         let gone: Vec<_> = known
             .lines()

@@ -33,6 +33,7 @@ mod openssl;
 mod packages;
 mod released;
 mod released_backups;
+mod released_identity;
 mod resume;
 mod root;
 mod secrets;

@@ -9,26 +9,48 @@ use std::path::{Path, PathBuf};
 use etcdha::cli::tree;
 use etcdha_engine::load_receipt;
 use etcdha_formats::bundle::Bundle;
-use etcdha_model::{RefusalId, is_recorded_as};
+use etcdha_manifest::kubeadm::component::{Component, DeclaredNames};
+use etcdha_model::systemd::{Unit, split_words};
+use etcdha_model::{ClusterSpec, RefusalId, is_recorded_as};
+use etcdha_planner::commands::frontend::published;
+use etcdha_steps::key_rotation::{RotationRecord, RotationStage};
+use etcdha_steps::{PublishFrontend, RecordSettings};
 use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_workflow::frontend::local;
 use serde_json::Value;
 
 use crate::harness::{Sandbox, expect};
 
-/// The serial number on each release's revocation list.
-const REVOKED: [(&str, &str); 4] = [
-    ("6e32a43", "2789a2a5a2ea5fa909818596663dbaa76089305d"),
-    ("c34993c", "6fc060c5d335d285b0b35eaf9dfc9bb2a898c895"),
-    ("cc048fb", "5f3a91c2"),
-    ("d891d6d", "3da6e8bdfabe2e7ae2ae9e589e1c3df74b5cea78"),
+/// Each release's revocation list, and the serial number on it.
+const REVOKED: [(&str, &str); 5] = [
+    ("6e32a43/ca.crl", "2789a2a5a2ea5fa909818596663dbaa76089305d"),
+    ("c34993c/ca.crl", "6fc060c5d335d285b0b35eaf9dfc9bb2a898c895"),
+    (
+        "c3f9b762/hosts/m1/etc/etcd/pki/etcd/ca.crl",
+        "557155ed4aafa49c4d5782e8d81b6e7781dd86e6",
+    ),
+    ("cc048fb/ca.crl", "5f3a91c2"),
+    ("d891d6d/ca.crl", "3da6e8bdfabe2e7ae2ae9e589e1c3df74b5cea78"),
 ];
 
+/// Returns a path below `tests/released`.
+fn released(path: &str) -> PathBuf {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
+    repository.join("tests/released").join(path)
+}
+
 fn releases() -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    let releases = entries(&root);
+    let releases = entries(&released(""));
     assert!(!releases.is_empty());
     releases
+}
+
+/// The releases of which this file or directory was recorded.
+pub(crate) fn releases_with(name: &str) -> Vec<PathBuf> {
+    let mut found = releases();
+    found.retain(|release| release.join(name).exists());
+    assert!(!found.is_empty(), "no release has {name}");
+    found
 }
 
 /// The entries of a directory; empty if the release had no such format.
@@ -75,8 +97,7 @@ fn copy(from: &Path, to: &Path) {
 /// Returns a sandbox with the files of one release.
 pub(crate) fn with_release(name: &str) -> Sandbox {
     let sandbox = Sandbox::with_state();
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    copy(&releases.join(name), sandbox.path());
+    copy(&released(name), sandbox.path());
     sandbox
 }
 
@@ -98,7 +119,7 @@ fn accepts(command: &clap::Command, flag: &str) -> bool {
 fn every_flag_of_a_release_is_still_taken() {
     let mut tree = tree();
     tree.build();
-    for release in releases() {
+    for release in releases_with("flags.json") {
         let known = fs::read(release.join("flags.json")).unwrap();
         let known: BTreeMap<String, Vec<String>> = serde_json::from_slice(&known).unwrap();
         assert!(known.len() > 50);
@@ -178,7 +199,8 @@ fn declarations_of_a_release_load_without_loss() {
         let sandbox = Sandbox::with_state();
         copy(&release, sandbox.path());
         assert_cluster_file_loads(&sandbox);
-
+    }
+    for release in releases_with("frontend.yaml") {
         let file = local::load(Some(&release.join("frontend.yaml")));
         let file = file.unwrap().unwrap();
         assert!(file.warnings.is_empty(), "{:?}", file.warnings);
@@ -189,14 +211,68 @@ fn declarations_of_a_release_load_without_loss() {
         let opened = local::load_drains(&drained).unwrap().render();
         let old: Value = serde_json::from_slice(&fs::read(drained).unwrap()).unwrap();
         assert_kept(&old, &serde_json::from_str(&opened).unwrap(), "drained");
+    }
+}
 
-        let list = expect(0, sandbox.run("certs show ca.crl"));
-        let (_, revoked) = REVOKED
-            .iter()
-            .find(|(name, _)| release.ends_with(name))
-            .unwrap();
+#[test]
+fn revocation_lists_of_a_release_are_read() {
+    for (path, revoked) in REVOKED {
+        let path = released(path);
+        let show = ["certs", "show", path.to_str().unwrap()];
+        let list = expect(0, Sandbox::with_state().run_args(&show));
         assert!(list.stdout.contains(revoked), "{}", list.stdout);
     }
+}
+
+/// An upgrade replaces the program on a host, and leaves its units as they are.
+#[test]
+fn the_command_lines_in_the_units_of_a_release_are_still_taken() {
+    let hosts = in_all_releases("hosts").into_iter();
+    let mut units = Vec::from_iter(hosts.flat_map(|it| entries(&it.join("etc/systemd/system"))));
+    let is_own = |name: &str| name.starts_with("etcdha-") && name.ends_with(".service");
+    units.retain(|path| is_own(path.file_name().unwrap().to_str().unwrap()));
+    assert!(units.len() >= 5, "{units:?}");
+    for path in units {
+        let unit = Unit::parse([fs::read_to_string(&path).unwrap().as_str()]);
+        let words = split_words(unit.value("Service", "ExecStart").unwrap());
+        if let Err(error) = tree().try_get_matches_from(words) {
+            panic!("{}: {error}", path.display());
+        }
+    }
+}
+
+fn json_of_kubernetes(file: &str) -> Value {
+    let bytes = fs::read(released("c3f9b762/kubernetes").join(file)).unwrap();
+    serde_json::from_slice(&bytes).unwrap()
+}
+
+#[test]
+fn the_record_of_a_stopped_rotation_of_keys_loads_without_loss() {
+    let old = json_of_kubernetes(RotationRecord::FILE_NAME);
+    let record = RotationRecord::parse(old.to_string().as_bytes()).unwrap();
+    assert_eq!(record.done, Some(RotationStage::Use));
+    assert_eq!(record.keys.len(), 4);
+    let stored = serde_json::from_slice(&record.to_bytes()).unwrap();
+    assert_kept(&old, &stored, RotationRecord::FILE_NAME);
+}
+
+#[test]
+fn what_a_release_has_recorded_in_kubernetes_means_the_same() {
+    let text = fs::read_to_string(released("c3f9b762/cluster-files/kubernetes.yaml")).unwrap();
+    let spec = ClusterSpec::parse(&text).unwrap().spec;
+
+    let settings = json_of_kubernetes(&format!("{}.json", RecordSettings::RECORD));
+    for (component, (_, declared)) in Component::ALL.into_iter().zip(spec.components()) {
+        let entry = settings[component.name()].as_str().unwrap_or("{}");
+        let recorded: DeclaredNames = serde_json::from_str(entry).unwrap();
+        assert_eq!(recorded, DeclaredNames::of(&declared), "{entry}");
+    }
+
+    let [_, map, key] = PublishFrontend::LOCATION;
+    let published = json_of_kubernetes(&format!("{map}.json"));
+    let own = spec.node_frontend();
+    let followed = published::with_servers(&own, published[key].as_str().unwrap());
+    assert_eq!(followed, Some(own));
 }
 
 #[test]
@@ -302,7 +378,7 @@ fn documents_that_need_no_cluster_keep_the_fields_of_a_release() {
 
 #[test]
 fn snapshots_of_a_release_are_listed_verified_and_restored() {
-    for release in releases() {
+    for release in releases_with("backups") {
         let sandbox = Sandbox::with_state();
         copy(&release, sandbox.path());
         let list = expect(0, sandbox.run("snapshot list backups -o json"));
@@ -364,7 +440,7 @@ fn removal_marks_of_a_release_are_recognized() {
 
 #[test]
 fn the_status_of_a_snapshot_reads_as_a_release_printed_it() {
-    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/d891d6d");
+    let release = released("d891d6d");
     let sandbox = Sandbox::with_state();
     copy(&release.join("backups"), sandbox.path());
     let run = sandbox.run("snapshot status released-20261225T212847Z.db -o json");

@@ -1,26 +1,16 @@
 //! The continuous and the encrypted backups of an earlier release still open, whole.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 
-use bech32::{Bech32, Hrp};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use crate::harness::{Sandbox, expect};
 use crate::released::with_release;
+use crate::released_identity::write_identity;
 
-/// The backup in `6e32a43/kubeadm` is of a cluster that existed only to be saved. Its key is derived
-/// from this text, so that no key is committed.
-const SEED: &str = "etcdha's test of released backups";
-
-fn with_identity() -> Sandbox {
-    let sandbox = with_release("6e32a43");
-    let prefix = Hrp::parse("age-secret-key-").unwrap();
-    let identity = bech32::encode_upper::<Bech32>(prefix, &Sha256::digest(SEED)).unwrap();
-    sandbox.file("backup.key", &format!("{identity}\n"));
-    let path = sandbox.path().join("backup.key");
-    fs::set_permissions(path, Permissions::from_mode(0o600)).unwrap();
+fn with_identity(release: &str) -> Sandbox {
+    let sandbox = with_release(release);
+    write_identity(&sandbox.path().join("backup.key"));
     sandbox
 }
 
@@ -45,7 +35,7 @@ fn each_moment_of_a_continuous_backup_has_the_hash_that_etcd_computed() {
 
 #[test]
 fn an_encrypted_backup_yields_the_last_write_and_all_that_a_rebuild_needs() {
-    let sandbox = with_identity();
+    let sandbox = with_identity("6e32a43");
     let extract = "snapshot extract kubeadm/ --at latest --identity backup.key --out extracted";
     expect(0, sandbox.run(extract));
 
@@ -79,5 +69,40 @@ fn an_encrypted_backup_yields_the_last_write_and_all_that_a_rebuild_needs() {
             ca.replace('/', "-")
         );
         expect(0, sandbox.run(&command));
+    }
+}
+
+/// The backups of a cluster that was restored once while they ran.
+const RESTORED_ONCE: &str = "hosts/m1/var/backups/etcd";
+
+#[test]
+fn the_histories_before_and_after_a_restore_are_told_apart() {
+    let sandbox = with_release("c3f9b762");
+    let list = sandbox.run(&format!("snapshot list {RESTORED_ONCE} -o json"));
+    let list: Value = serde_json::from_str(&expect(0, list).stdout).unwrap();
+    let snapshots = list["snapshots"].as_array().unwrap().iter();
+    let histories = Vec::from_iter(snapshots.map(|it| it["history"].as_str().unwrap()));
+    let expected = [&["before-restore"; 2][..], &["same-history"; 3]].concat();
+    assert_eq!(histories, expected);
+    let periods = list["periods"].as_array().unwrap().iter();
+    let revisions = |period: &Value| ["start", "end"].map(|it| period[it]["revision"].as_u64());
+    assert_eq!(
+        Vec::from_iter(periods.map(revisions)),
+        [[2, 5], [1_000_000_005, 1_000_000_007]].map(|period| period.map(Some))
+    );
+}
+
+#[test]
+fn the_moments_of_both_histories_open_from_encrypted_segments() {
+    let sandbox = with_identity("c3f9b762");
+    for (at, expected) in [
+        ("4", "revision 4, 2 keys"),
+        ("5", "revision 5, 3 keys"),
+        ("1000000006", "revision 1000000006, 4 keys"),
+        ("latest", "revision 1000000007, 3 keys"),
+    ] {
+        let verify = format!("snapshot verify {RESTORED_ONCE} --at {at} --identity backup.key");
+        let said = expect(0, sandbox.run(&verify)).stdout;
+        assert!(said.contains(expected), "{verify}: {said}");
     }
 }

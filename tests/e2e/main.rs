@@ -44,6 +44,7 @@ mod one_run;
 mod operator;
 mod over_ssh;
 mod released;
+mod released_host;
 mod snapshot;
 mod static_pods;
 mod support;
