@@ -9,7 +9,7 @@ use super::diagnostic::Diagnostic;
 use super::kubernetes::ProxyMode;
 use super::parse::{ADDRESS, port, set};
 use super::reader::{Reader, Section};
-use super::render::{Text, scalar};
+use super::render::{EXAMPLE, Text, scalar};
 use crate::NodeName;
 
 /// Keys of the section `frontend.proxy`.
@@ -263,9 +263,9 @@ pub(super) fn render(text: &mut Text, proxy: &ProxySpec) {
     let comment_prefix = if *proxy == defaults { "# " } else { "" };
     text.note("For haproxy, keepalived and nginx instead: etcdha render frontend.");
     text.line(format_args!("  {comment_prefix}proxy:"));
-    let mut field = |key: &str, value: Option<String>, example: &str| match value {
+    let mut field = |key: &str, value: Option<String>, otherwise: &str| match value {
         Some(value) => text.line(format_args!("    {key}: {value}")),
-        None => text.line(format_args!("    # {key}: {example}")),
+        None => text.line(format_args!("    # {key}: {otherwise}")),
     };
     let outside = [
         ("program", proxy.program.map(|it| it.as_str().to_owned())),
@@ -281,12 +281,13 @@ pub(super) fn render(text: &mut Text, proxy: &ProxySpec) {
         .map(|name| scalar(name.as_str()))
         .collect();
     let nodes = (!nodes.is_empty()).then(|| format!("[{}]", nodes.join(", ")));
-    field("nodes", nodes, "[m1, m2]");
-    field("interface", proxy.interface.as_deref().map(scalar), "eth0");
+    field("nodes", nodes, &format!("[m1, m2]{EXAMPLE}"));
+    let interface = proxy.interface.as_deref().map(scalar);
+    field("interface", interface, &format!("eth0{EXAMPLE}"));
     let router = (proxy.router_id != defaults.router_id).then(|| proxy.router_id.to_string());
     field("routerId", router, &defaults.router_id.to_string());
     let port = (proxy.health_port != defaults.health_port).then(|| proxy.health_port.to_string());
     field("healthPort", port, &defaults.health_port.to_string());
     let hash = proxy.stats_password.as_deref().map(scalar);
-    field("statsPassword", hash, "\"$6$…\"");
+    field("statsPassword", hash, &format!("\"$6$…\"{EXAMPLE}"));
 }

@@ -1,58 +1,84 @@
 //! Renders the commented cluster file that `etcdha init` writes. Fields that have their default
-//! value are commented out. The short file of `etcdha discover` leaves them out.
+//! value are commented out. They are left out where they don't apply to this kind of cluster, and
+//! in the short file of `etcdha discover`.
 //!
 //! Invariant: parsing the output yields the same spec.
 
 use std::fmt::{Display, Write as _};
 use std::path::Path;
 
-use super::cluster::{ClusterSpec, MemberSpec};
+use super::cluster::{ClusterSpec, MemberSpec, Role};
 use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 use super::pki::{PkiFiles, PkiSpec};
 use super::{API_VERSION, KIND, render_backup, render_frontend, render_kubernetes};
+
+/// Ends a commented line whose value is not the default.
+pub(super) const EXAMPLE: &str = "  # example";
 
 impl ClusterSpec {
     /// Renders the spec as a commented cluster file.
     pub fn render(&self) -> String {
         let mut text = Text::default();
         text.line("# What etcdha manages. etcdha lint checks this file, etcdha config schema");
-        text.line("# describes every field. Commented lines show defaults.");
-        self.render_to(text)
+        text.line("# describes every field. A commented field shows its default, unless it is");
+        text.line("# marked as an example.");
+        self.render_to(&mut text);
+        text.content
     }
 
     /// Renders the spec without the fields that have their default, and with a single comment.
     pub fn render_short(&self) -> String {
-        let fields = self.render_to(Text {
-            content: String::new(),
-            is_short: true,
-        });
         let mut text = Text::default();
         text.line(
             "# Missing fields have their defaults. etcdha config schema describes every field.",
         );
-        let mut lines = fields.lines().peekable();
-        while let Some(line) = lines.next() {
-            let is_section = line.ends_with(':') && !line.starts_with(' ');
-            if !is_section || lines.peek().is_some_and(|next| next.starts_with(' ')) {
-                text.line(line);
-            }
-        }
+        text.explained_if(false, |text| self.render_to(text));
         text.content
     }
 
-    fn render_to(&self, mut text: Text) -> String {
+    fn render_to(&self, text: &mut Text) {
+        let spec = self.as_written();
+        let kind = Kind::of(&spec);
         text.line(format!("apiVersion: {API_VERSION}"));
         text.line(format!("kind: {KIND}"));
         text.line(format!("name: {}", scalar(&self.name)));
-        text.heading("stacked: etcd is a static pod on every control plane node; external: hosts of its own.");
+        text.heading(if kind.has_kubernetes {
+            "stacked: etcd is a static pod on every control plane node; external: hosts of its own."
+        } else {
+            "etcd has hosts of its own."
+        });
         text.line(format!("topology: {}", self.topology.as_str()));
         text.heading("What every etcd member shares.");
         text.line("etcd:");
-        etcd(&mut text, &self.etcd, &self.default_etcd_image());
-        members(&mut text, &self.as_written());
-        pki(&mut text, &self.pki);
-        remaining_sections(&mut text, self);
-        text.content
+        etcd(text, self, kind);
+        members(text, &spec);
+        pki(text, &self.pki, kind);
+        text.explained_if(kind.has_kubernetes, |text| {
+            render_kubernetes::kubernetes(text, self);
+            render_frontend::section(text, &self.frontend);
+        });
+        remaining_sections(text, self);
+    }
+}
+
+/// What a cluster consists of, which decides the fields that apply to it.
+#[derive(Clone, Copy)]
+struct Kind {
+    has_kubernetes: bool,
+    /// Some etcd member is a static pod.
+    has_pods: bool,
+    /// Some etcd member is a systemd unit.
+    has_units: bool,
+}
+
+impl Kind {
+    fn of(spec: &ClusterSpec) -> Self {
+        let mut roles = spec.members.iter().flat_map(|member| &member.roles);
+        Self {
+            has_kubernetes: roles.any(|role| *role != Role::Etcd),
+            has_pods: spec.etcd_members().any(|it| spec.is_static_pod(it)),
+            has_units: spec.etcd_members().any(|it| !spec.is_static_pod(it)),
+        }
     }
 }
 
@@ -76,6 +102,27 @@ impl Text {
         self.content
     }
 
+    /// Writes fields with their comments and defaults if `is_explained`. Otherwise it writes only
+    /// those that are set, and no section that has none.
+    fn explained_if(&mut self, is_explained: bool, write: impl FnOnce(&mut Self)) {
+        if is_explained {
+            write(self);
+            return;
+        }
+        let mut short = Self {
+            content: String::new(),
+            is_short: true,
+        };
+        write(&mut short);
+        let mut lines = short.content.lines().peekable();
+        while let Some(line) = lines.next() {
+            let is_section = line.ends_with(':') && !line.starts_with(' ');
+            if !is_section || lines.peek().is_some_and(|next| next.starts_with(' ')) {
+                self.line(line);
+            }
+        }
+    }
+
     /// Writes an empty line and a comment.
     pub(super) fn heading(&mut self, comment: &str) {
         self.line(format_args!("\n# {comment}"));
@@ -96,14 +143,14 @@ impl Text {
     pub(super) fn optional(&mut self, key: &str, value: Option<impl Display>, example: &str) {
         match value {
             Some(value) => self.field(key, value, false),
-            None => self.field(key, example, true),
+            None => self.field(key, format_args!("{example}{EXAMPLE}"), true),
         }
     }
 
     /// Writes `extraArgs`, or a commented-out example if there are none.
     pub(super) fn extra_args(&mut self, args: &[ExtraArg], example: &str) {
         if args.is_empty() {
-            self.field("extraArgs", example, true);
+            self.optional("extraArgs", None::<&str>, example);
             return;
         }
         self.line("  extraArgs:");
@@ -114,11 +161,19 @@ impl Text {
     }
 }
 
-fn etcd(text: &mut Text, etcd: &EtcdSpec, default_image: &str) {
+fn etcd(text: &mut Text, spec: &ClusterSpec, kind: Kind) {
+    let etcd = &spec.etcd;
     let defaults = EtcdSpec::for_version(etcd.version.clone());
-    text.note("The release that runs. Flags and probes follow it.");
+    text.note(if kind.has_kubernetes || kind.has_pods {
+        "The release of etcd. Flags and probes follow it."
+    } else {
+        "When apply creates the cluster, it sets this to the release of the program."
+    });
     text.field("version", &etcd.version, false);
-    text.field("image", scalar(&etcd.image), etcd.image == default_image);
+    text.explained_if(kind.has_pods, |text| {
+        let is_default = etcd.image == spec.default_etcd_image();
+        text.field("image", scalar(&etcd.image), is_default);
+    });
     text.field(
         "dataDir",
         path(&etcd.data_dir),
@@ -162,15 +217,12 @@ fn etcd(text: &mut Text, etcd: &EtcdSpec, default_image: &str) {
         "prod-2",
     );
     text.note("More flags of etcd. They override etcdha's own.");
-    text.extra_args(
-        &etcd.extra_args,
-        "[{name: auto-compaction-retention, value: \"8\"}]",
-    );
-    resources(text, &etcd.resources);
+    text.extra_args(&etcd.extra_args, "[{name: log-level, value: warn}]");
+    text.explained_if(kind.has_pods, |text| resources(text, &etcd.resources));
     if etcd.static_pod {
         text.field("staticPod", true, false);
     }
-    service(text, &etcd.service);
+    text.explained_if(kind.has_units, |text| service(text, &etcd.service));
 }
 
 fn service(text: &mut Text, service: &ServiceSpec) {
@@ -185,7 +237,7 @@ fn service(text: &mut Text, service: &ServiceSpec) {
             ("manage", service.manage.to_string()),
         ]
     };
-    text.note("The systemd unit of each member in an external topology.");
+    text.note("The systemd unit of each member.");
     text.line(format_args!("  {comment_prefix}service:"));
     for ((key, value), (_, default)) in fields(service).into_iter().zip(fields(&defaults)) {
         if !text.is_short || value != default {
@@ -296,11 +348,11 @@ fn member(text: &mut Text, spec: &ClusterSpec, member: &MemberSpec) {
     }
 }
 
-fn pki(text: &mut Text, pki: &PkiSpec) {
+fn pki(text: &mut Text, pki: &PkiSpec, kind: Kind) {
     let defaults = PkiSpec::default();
     text.heading("Certificates. Directories are relative to this file.");
     text.line("pki:");
-    text.note("Where etcdha keeps the CA, and each node's files in nodes/NAME.");
+    text.note("Where etcdha certs gen writes on this machine.");
     text.field("dir", path(&pki.dir), pki.dir == defaults.dir);
     text.note("Where the certificates are on each host.");
     text.field(
@@ -324,8 +376,7 @@ fn pki(text: &mut Text, pki: &PkiSpec) {
     if let Some(profile) = &pki.profile {
         text.field("profile", scalar(profile), false);
     }
-    let algorithm = pki.key_algorithm.unwrap_or_default();
-    text.field("keyAlgorithm", algorithm, pki.key_algorithm.is_none());
+    text.optional("keyAlgorithm", pki.key_algorithm, "ecdsa-p256");
     text.optional(
         "leafValidity",
         pki.leaf_validity.as_deref().map(scalar),
@@ -335,7 +386,9 @@ fn pki(text: &mut Text, pki: &PkiSpec) {
     text.note("DNS names and addresses added to every server and peer certificate.");
     let names = (!pki.extra_names.is_empty()).then(|| list(&pki.extra_names));
     text.optional("extraNames", names, "[etcd.example.com]");
-    text.field("includeVip", pki.include_vip, !pki.include_vip);
+    text.explained_if(kind.has_kubernetes, |text| {
+        text.field("includeVip", pki.include_vip, !pki.include_vip);
+    });
 }
 
 fn pki_files(text: &mut Text, files: &PkiFiles) {
@@ -354,8 +407,6 @@ fn pki_files(text: &mut Text, files: &PkiFiles) {
 }
 
 fn remaining_sections(text: &mut Text, spec: &ClusterSpec) {
-    render_kubernetes::kubernetes(text, spec);
-    render_frontend::section(text, &spec.frontend);
     if let Some(backup) = &spec.backup {
         render_backup::section(text, backup);
     }

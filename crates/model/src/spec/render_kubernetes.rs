@@ -7,9 +7,9 @@ use super::render::{Text, list, scalar};
 
 pub(super) fn kubernetes(text: &mut Text, spec: &ClusterSpec) {
     let kubernetes = &spec.kubernetes;
-    text.heading("Kubernetes around this etcd, for etcdha render kubeadm.");
+    text.heading("Kubernetes, as kubeadm sets it up.");
     text.line("kubernetes:");
-    text.note("The release that runs.");
+    text.note("The release of Kubernetes.");
     text.optional("version", kubernetes.version.as_ref(), "v1.31.2");
     text.note("Where its images come from, if not from kubeadm's registry.");
     let repository = kubernetes.image_repository.as_deref().map(scalar);

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use proptest::prelude::*;
 
 use super::GOOD;
-use crate::spec::parse::KEYS;
+use crate::spec::render::EXAMPLE;
 use crate::{
     CaFiles, ClusterSpec, EtcdSpec, EtcdVersion, ExtraArg, KeyAlgorithm, KubernetesSpec,
     MemberSpec, NetworkingSpec, ProxyMode, Role, Topology,
@@ -86,55 +86,58 @@ fn the_commented_file_reads_well() {
     insta::assert_snapshot!(spec.render());
 }
 
-#[test]
-fn the_comments_show_the_defaults() {
-    let spec = ClusterSpec::parse(GOOD).unwrap().spec;
-    let examples = [
-        "quotaBackendBytes",
-        "clusterToken",
-        "extraArgs",
-        "ca",
-        "templates",
-        "keyAlgorithm",
-        "leafValidity",
-        "caValidity",
-        "extraNames",
-        "version",
-        "imageRepository",
-        "proxyMode",
-        "podSubnet",
-        "controlPlaneEndpoint",
-        "certSANs",
-        "vip",
-        "secondVip",
-        "port",
-        "nodes",
-        "interface",
-        "statsPassword",
-        "ssh",
-    ];
-    let uncommented: Vec<_> = spec
-        .render()
-        .lines()
-        .map(|line| uncomment(line, &examples))
-        .collect();
-    let read = ClusterSpec::parse(&uncommented.join("\n")).unwrap().spec;
-    assert_eq!(read, spec);
+/// An etcd without Kubernetes.
+fn plain_etcd() -> ClusterSpec {
+    let text = format!("{GOOD}topology: external\n");
+    ClusterSpec::parse(&text).unwrap().spec
 }
 
-/// Uncomments a `# key: value` line, unless it is prose or an example.
-fn uncomment(line: &str, examples: &[&str]) -> String {
-    let Some((indent, rest)) = line.split_once("# ") else {
-        return line.to_owned();
-    };
-    let key = rest.trim_start().split(':').next().unwrap_or_default();
-    let is_key =
-        KEYS.iter().any(|(_, keys)| keys.contains(&key)) || matches!(key, "requests" | "limits");
-    if is_key && !examples.contains(&key) {
-        format!("{indent}{rest}")
-    } else {
-        String::new()
+#[test]
+fn the_file_of_a_plain_etcd_has_nothing_of_kubernetes_unless_it_is_set() {
+    let mut spec = plain_etcd();
+    let text = spec.render().to_lowercase();
+    // The default directory of the certificates is kubeadm's, and so are the names of their files.
+    let text = text.replace("/etc/kubernetes/pki", "");
+    for word in [
+        "kubernetes",
+        "apiserver",
+        "frontend",
+        "vip",
+        "pod",
+        "image",
+        "resources",
+    ] {
+        assert!(!text.contains(word), "{word} in\n{text}");
     }
+    spec.apiserver.port = 443;
+    assert!(spec.render().ends_with("\napiserver:\n  port: 443\n"));
+}
+
+#[test]
+fn a_commented_field_changes_nothing_unless_it_is_marked_as_an_example() {
+    let stacked = ClusterSpec::parse(GOOD).unwrap().spec;
+    let with_backups = format!("{GOOD}backup: {{location: /var/backups/etcd}}\n");
+    let with_backups = ClusterSpec::parse(&with_backups).unwrap().spec;
+    for spec in [stacked, plain_etcd(), with_backups] {
+        let text = spec.render();
+        let defaults = text.lines().filter_map(uncommented_default);
+        assert!(defaults.count() > 10, "{text}");
+        let lines = text.lines();
+        let lines = lines.map(|line| uncommented_default(line).unwrap_or_else(|| line.to_owned()));
+        let text = Vec::from_iter(lines).join("\n");
+        let read = ClusterSpec::parse(&text).map(|checked| checked.spec);
+        assert_eq!(read, Ok(spec), "{text}");
+    }
+}
+
+/// Uncomments a `# key: value` line. Returns `None` for prose and for an example.
+fn uncommented_default(line: &str) -> Option<String> {
+    let (indent, rest) = line.split_once("# ")?;
+    let (key, _) = rest.trim_start().split_once(':')?;
+    let is_key = key.starts_with(char::is_lowercase) && key.chars().all(char::is_alphabetic);
+    // A comment on a whole section is not indented.
+    let is_field = is_key && !indent.is_empty();
+    (is_field && !line.ends_with(EXAMPLE)).then(|| format!("{indent}{rest}"))
 }
 
 #[test]
