@@ -3,14 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_host::Host;
+use etcdha_host::{Host, stat};
 use etcdha_model::request::{Query, Request, SetupRequest, WorkflowRequest};
 use etcdha_model::{
-    CheckedSpec, ClusterSpec, EtcdSpec, MemberSpec, RefusalId, Role, ServiceSpec, counted,
+    BackupSpec, CheckedSpec, ClusterSpec, EtcdSpec, MemberSpec, RefusalId, Role, ServiceSpec,
+    counted,
 };
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
-    Contradiction, HostReading, InitError, Overrides, read_host, write_cluster_file,
+    Contradiction, HostReading, InitError, Overrides, ensure_no_cluster_file, ignore_in_git,
+    read_host, write_cluster_file,
 };
 use etcdha_workflow::ssh;
 use serde::Serialize;
@@ -20,9 +22,14 @@ use super::cluster_source::{connect_host as reach, spec_error};
 use super::discover::destination;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
+use super::init_hosts::{self, MissingProgram};
 use super::output::json::v1;
-use super::output::{Output, Page, Report, sanitize};
+use super::output::{Output, Page, Report, sanitize, wrapped};
 use super::session::Session;
+use super::snapshot::keygen::{KeyFile, ensure_key_file};
+
+/// The name of the backups' key, which is beside the cluster file.
+const BACKUP_KEY: &str = "backup.key";
 
 /// Write a cluster file for hosts that have no cluster yet
 ///
@@ -30,6 +37,10 @@ use super::session::Session;
 /// file describes an etcd with TLS under systemd, or with --topology stacked the masters of a
 /// Kubernetes cluster. `etcdha apply` then creates that cluster. With --member in place of hosts,
 /// nothing is read, and the members are masters.
+///
+/// The file declares encrypted backups on each host. Their secret key is written to backup.key
+/// beside it, unless that file has a key already, and is listed in .gitignore. No backup can be
+/// restored without that key, so keep a copy.
 ///
 /// The file explains its keys in comments. An existing file is not replaced. For a cluster that
 /// runs already, use `etcdha discover`.
@@ -39,7 +50,7 @@ use super::session::Session;
 ///   $ etcdha init root@10.0.0.11 root@10.0.0.12 root@10.0.0.13 --topology stacked
 ///   $ etcdha init --name prod --member m1=root@10.0.0.11 --member m2=root@10.0.0.12
 ///
-/// Exit codes: 0 written, 2 too little is known, 3 refused because the file exists
+/// Exit codes: 0 written, 2 too little is known or backup.key is not a key, 3 refused because the file exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InitArgs {
@@ -73,6 +84,10 @@ struct InitReport {
     content: String,
     checked: CheckedSpec,
     host: Option<HostReading>,
+    backup_key: Option<KeyFile>,
+    programs: MissingProgram,
+    /// False if the file's release of etcd is only a default, which `apply` will replace.
+    is_release_known: bool,
 }
 
 /// How the file is written.
@@ -105,6 +120,8 @@ impl Report for InitReport {
             certificates: host.map_or(0, |host| host.certificates),
             notes: host.map(|host| host.notes.clone()).unwrap_or_default(),
             warnings: warnings.map(|warning| warning.message.clone()).collect(),
+            backup_key: (self.backup_key.is_some())
+                .then(|| self.file.with_file_name(BACKUP_KEY).display().to_string()),
             content: self.content.clone(),
         }
     }
@@ -117,8 +134,16 @@ impl Report for InitReport {
         if let Some(host) = &self.host {
             page.line(read_line(host));
         }
-        page.line(wrote_line(&self.file, &self.checked.spec));
         let spec = &self.checked.spec;
+        page.line(wrote_line(&self.file, spec, self.is_release_known));
+        if let Some((backup, key)) = spec.backup.as_ref().zip(self.backup_key.as_ref()) {
+            page.line(wrapped(&format!(
+                "It declares encrypted backups, every {} to {} on each host. {}",
+                backup.every,
+                backup.location,
+                key.advice()
+            )));
+        }
         if let Some(next) = self
             .host
             .as_ref()
@@ -131,6 +156,9 @@ impl Report for InitReport {
         let is_for_apply = spec.kubernetes.version.is_some() && has_logins;
         let is_new = self.host.is_none();
         let next = match spec.all_but_workers().count() {
+            _ if self.programs != MissingProgram::Nowhere => {
+                SetupRequest::ApplyWithProgram.to_string()
+            }
             _ if is_new && has_logins => WorkflowRequest::Apply.to_string(),
             2.. if is_new && !spec.members.iter().any(MemberSpec::is_elsewhere) => {
                 format!(
@@ -200,7 +228,7 @@ fn read_line(host: &HostReading) -> String {
     format!("Read {first}{comma}{last} and {certificates}.")
 }
 
-fn wrote_line(file: &Path, spec: &ClusterSpec) -> String {
+fn wrote_line(file: &Path, spec: &ClusterSpec, is_release_known: bool) -> String {
     let mut members = match spec.all_but_workers().collect::<Vec<_>>().as_slice() {
         [only] => format!("1 member ({} {})", only.name, only.address),
         many => format!("{} members", many.len()),
@@ -208,12 +236,14 @@ fn wrote_line(file: &Path, spec: &ClusterSpec) -> String {
     if let workers @ 1.. = spec.workers().count() {
         members += &format!(", {}", counted(workers, "worker"));
     }
+    if is_release_known {
+        members += &format!(", etcd {}", spec.etcd.version);
+    }
     let file = file.display().to_string();
     format!(
-        "Wrote {}: cluster {:?}, {members}, etcd {}, {}.",
+        "Wrote {}: cluster {:?}, {members}, {}.",
         sanitize(&file),
         spec.name,
-        spec.etcd.version,
         spec.topology.as_str()
     )
 }
@@ -267,22 +297,26 @@ pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcom
         (true, [host]) => Some(read_host(host, &overrides(&cluster)).map_err(host_error)?),
         _ => None,
     };
-    let spec = match &host {
-        Some(host) => cluster.apply_to(host.spec.clone()),
-        None if args.hosts.is_empty() => cluster.to_spec(),
-        None => cluster.apply_to(super::init_hosts::read(
-            &args.hosts,
-            &cluster,
-            session,
-            output,
-        )?),
+    let (spec, programs) = match &host {
+        Some(host) => (cluster.apply_to(host.spec.clone()), MissingProgram::Nowhere),
+        None if args.hosts.is_empty() => (cluster.to_spec(), MissingProgram::Nowhere),
+        None => {
+            let (spec, programs) = init_hosts::read(&args.hosts, &cluster, session, output)?;
+            (cluster.apply_to(spec), programs)
+        }
     };
     let options = WriteOptions {
         is_short: false,
         force: args.force,
         dry_run: args.dry_run,
     };
-    write(file, spec, host, options, output)
+    let report = InitReport {
+        programs,
+        is_release_known: programs != MissingProgram::Everywhere,
+        ..write_file(file, spec, host, options, output)?
+    };
+    output.emit(&report)?;
+    Ok(ExitCode::Done)
 }
 
 /// Collects the flags that override what is read from the hosts.
@@ -306,18 +340,27 @@ pub(super) fn overrides(cluster: &ClusterArgs) -> Overrides {
     }
 }
 
-/// Validates a cluster, writes its file and prints notes and warnings.
+/// Writes the file of a cluster, and reports it.
 pub(super) fn write(
     file: PathBuf,
     spec: Result<ClusterSpec, String>,
     host: Option<HostReading>,
-    WriteOptions {
-        is_short,
-        force,
-        dry_run,
-    }: WriteOptions,
+    options: WriteOptions,
     output: &Output,
 ) -> Outcome {
+    output.emit(&write_file(file, spec, host, options, output)?)?;
+    Ok(ExitCode::Done)
+}
+
+/// Validates a cluster, writes its file and prints notes and warnings. A new cluster, of which no
+/// `host` was read, also gets backups.
+fn write_file(
+    file: PathBuf,
+    spec: Result<ClusterSpec, String>,
+    host: Option<HostReading>,
+    options: WriteOptions,
+    output: &Output,
+) -> Result<InitReport, CliError> {
     let mut spec = spec.map_err(CliError::usage)?;
     ssh::complete_destinations(&mut spec);
     // Services have no image, so none was found that the file would have to name.
@@ -327,14 +370,20 @@ pub(super) fn write(
         spec.etcd.image = spec.default_etcd_image();
     }
     let checked = spec.checked();
-    let checked = checked.map_err(|error| spec_error(None, &error))?;
-    let content = if is_short {
+    let mut checked = checked.map_err(|error| spec_error(None, &error))?;
+    let mut backup_key = None;
+    if host.is_none() {
+        backup_key = key_for_backups(&file, options, output)?;
+        let recipient = backup_key.as_ref().map(KeyFile::recipient);
+        checked.spec.backup = recipient.map(BackupSpec::encrypted_for);
+    }
+    let content = if options.is_short {
         checked.spec.render_short()
     } else {
         checked.spec.render()
     };
-    if !dry_run {
-        write_cluster_file(&file, &content, force)?.map_err(CliError::refusal)?;
+    if !options.dry_run {
+        write_cluster_file(&file, &content, options.force)?.map_err(CliError::refusal)?;
     }
     for note in host.iter().flat_map(|host| &host.notes) {
         output.warn(sanitize(note));
@@ -342,14 +391,42 @@ pub(super) fn write(
     for warning in &checked.warnings {
         output.warn(sanitize(&warning.message));
     }
-    output.emit(&InitReport {
+    Ok(InitReport {
         file,
-        written: !dry_run,
+        written: !options.dry_run,
         content,
         checked,
         host,
-    })?;
-    Ok(ExitCode::Done)
+        backup_key,
+        programs: MissingProgram::Nowhere,
+        is_release_known: true,
+    })
+}
+
+/// Returns the key beside the cluster file, and makes it if there is none. It comes before the
+/// cluster file, so that a killed run leaves no recipient without its key.
+fn key_for_backups(
+    file: &Path,
+    options: WriteOptions,
+    output: &Output,
+) -> Result<Option<KeyFile>, CliError> {
+    let path = file.with_file_name(BACKUP_KEY);
+    if !options.dry_run && !options.force {
+        ensure_no_cluster_file(file)?.map_err(CliError::refusal)?;
+    }
+    // The printed file may be saved and applied, so it must not name a recipient that is made up.
+    if options.dry_run && stat::link_at(&path)?.is_none() {
+        output.note(format!(
+            "Without --dry-run, init also makes {}, and declares encrypted backups for that key.",
+            sanitize(&path.display().to_string())
+        ));
+        return Ok(None);
+    }
+    let key = ensure_key_file(&path)?;
+    if !options.dry_run {
+        ignore_in_git(file, BACKUP_KEY)?;
+    }
+    Ok(Some(key))
 }
 
 /// Makes paths absolute if the file is not in the current directory, because flags are relative to

@@ -13,20 +13,31 @@ use super::session::Session;
 /// Where the certificates go on a host that has nothing to do with Kubernetes.
 const PKI_DIRECTORY: &str = "/etc/etcd/pki";
 
+/// Where the hosts of a new etcd without Kubernetes lack its program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MissingProgram {
+    /// All have it, it is not needed, or no host was read.
+    Nowhere,
+    OnSome,
+    Everywhere,
+}
+
 /// Returns the cluster of these ssh destinations, to which the flags have yet to be applied.
 pub(super) fn read(
     destinations: &[String],
     flags: &ClusterArgs,
     session: &Session,
     output: &Output,
-) -> Result<ClusterSpec, CliError> {
+) -> Result<(ClusterSpec, MissingProgram), CliError> {
     let hosts = connect_hosts(destinations, session)?;
     let found = parallel_map(hosts.iter().zip(destinations), |(host, destination)| {
         read_empty_host(host, destination)
     });
     let found = found.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let mut spec = if flags.topology.as_deref() == Some(Topology::Stacked.as_str()) {
-        ClusterArgs::default().to_spec().map_err(CliError::usage)?
+    let is_stacked = flags.topology.as_deref() == Some(Topology::Stacked.as_str());
+    let (mut spec, programs) = if is_stacked {
+        let spec = ClusterArgs::default().to_spec().map_err(CliError::usage)?;
+        (spec, MissingProgram::Nowhere)
     } else {
         etcd_only(destinations, &found, output)
     };
@@ -46,10 +57,14 @@ pub(super) fn read(
             ..MemberSpec::new(name, address, spec.topology)
         });
     }
-    Ok(spec)
+    Ok((spec, programs))
 }
 
-fn etcd_only(destinations: &[String], found: &[EmptyHost], output: &Output) -> ClusterSpec {
+fn etcd_only(
+    destinations: &[String],
+    found: &[EmptyHost],
+    output: &Output,
+) -> (ClusterSpec, MissingProgram) {
     let program = found.iter().find_map(|host| host.program.clone());
     let (path, mut etcd) = match program {
         Some((path, release)) => (path, EtcdSpec::for_version(release)),
@@ -63,15 +78,20 @@ fn etcd_only(destinations: &[String], found: &[EmptyHost], output: &Output) -> C
     if !lacking.is_empty() {
         output.note(format!(
             "There is no {} on {}. Download a release from https://github.com/etcd-io/etcd/releases, \
-             unpack it, and give apply its program: --install-etcd DIRECTORY/etcd",
+             and unpack it. ./etcd stands for its program below.",
             path.display(),
             lacking.join(", ")
         ));
     }
+    let programs = match lacking.len() {
+        0 => MissingProgram::Nowhere,
+        count if count < found.len() => MissingProgram::OnSome,
+        _ => MissingProgram::Everywhere,
+    };
     etcd.service.binary = path;
     let mut spec = ClusterSpec::new("etcd", Topology::External, etcd);
     spec.pki.host_dir = PKI_DIRECTORY.into();
-    spec
+    (spec, programs)
 }
 
 /// Returns the host names, or numbered names if those don't tell the hosts apart.

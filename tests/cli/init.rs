@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::harness::Sandbox;
+use crate::harness::{Sandbox, expect};
 
 const KUBEADM: &str = include_str!("../data/manifests/etcd-kubeadm-1.20.yaml");
 const APISERVER: &str = include_str!("../data/manifests/apiserver-kubeadm-1.20.yaml");
@@ -50,6 +50,7 @@ fn a_kubeadm_host_is_read_and_adopted() {
     --- stderr
     "#);
     insta::assert_snapshot!(sandbox.read("etcdha.yaml"));
+    assert!(!sandbox.has("backup.key"));
     let check = sandbox.run("config check");
     assert_eq!(check.code, 0, "{}", check.stdout);
 }
@@ -158,6 +159,9 @@ fn flags_alone_make_a_file() {
     exit 0
     --- stdout
     Wrote etcdha.yaml: cluster "prod", 3 members, etcd 3.5.16, stacked.
+    It declares encrypted backups, every 6h to /var/backups/etcd on each host. The
+    secret key is written to backup.key. No backup can be restored without it.
+    Keep a copy off the cluster's hosts, and keep it out of version control.
     Next: set ssh: for each host under members:, then etcdha apply
     --- stderr
     "#);
@@ -181,4 +185,63 @@ fn flags_alone_make_a_file() {
 
     For more information, try '--help'.
     "#);
+}
+
+const NEW: &str = "init --member m1=root@10.0.0.11";
+
+/// Returns the `backup:` of the sandbox's cluster file.
+fn declared_backups(sandbox: &Sandbox, more: &str) -> serde_json::Value {
+    let shown = expect(0, sandbox.run(&format!("config show -o json {more}")));
+    serde_json::from_str::<serde_json::Value>(&shown.stdout).unwrap()["backup"].take()
+}
+
+#[test]
+fn a_new_cluster_gets_backups_for_a_key_that_git_ignores() {
+    let sandbox = Sandbox::new();
+    sandbox.file("conf/.gitignore", "*.log");
+    let run = expect(0, sandbox.run(&format!("{NEW} -c conf/prod.yaml")));
+    assert_eq!(sandbox.mode("conf/backup.key"), 0o600);
+    assert!(run.stdout.contains("conf/backup.key"), "{}", run.stdout);
+    assert!(!run.all().contains("AGE-SECRET-KEY"));
+    let backup = declared_backups(&sandbox, "-c conf/prod.yaml");
+    assert!(backup["keep"]["last"].as_u64() > Some(0), "{backup}");
+
+    // Neither the documented next command nor a second run replaces the key.
+    let key = sandbox.read("conf/backup.key");
+    let said = expect(0, sandbox.run("snapshot keygen conf/backup.key")).stdout;
+    assert!(said.contains(backup["recipients"][0].as_str().unwrap()));
+    expect(0, sandbox.run(&format!("{NEW} -c conf/prod.yaml --force")));
+    assert_eq!(sandbox.read("conf/backup.key"), key);
+    assert_eq!(declared_backups(&sandbox, "-c conf/prod.yaml"), backup);
+    assert_eq!(sandbox.read("conf/.gitignore"), "*.log\n/backup.key\n");
+}
+
+#[test]
+fn a_run_that_writes_no_cluster_file_makes_no_key() {
+    let sandbox = Sandbox::new();
+    let dry = expect(0, sandbox.run(&format!("{NEW} --dry-run")));
+    assert!(dry.stderr.contains("backup.key") && !dry.stdout.contains("recipients"));
+    expect(2, sandbox.run(&format!("{NEW} --peer-port 2379")));
+    sandbox.file("etcdha.yaml", "mine\n");
+    expect(3, sandbox.run(NEW));
+    assert_eq!(sandbox.files_below(""), ["etcdha.yaml"]);
+}
+
+#[test]
+fn another_file_in_the_place_of_the_key_is_kept_and_nothing_is_written() {
+    let sandbox = Sandbox::new();
+    sandbox.file("backup.key", "mine\n");
+    assert!(expect(2, sandbox.run(NEW)).stderr.contains("backup.key"));
+    assert_eq!(sandbox.files_below(""), ["backup.key"]);
+    assert_eq!(sandbox.read("backup.key"), "mine\n");
+}
+
+#[test]
+fn a_second_backup_section_is_an_error() {
+    let sandbox = Sandbox::new();
+    expect(0, sandbox.run(NEW));
+    let text = sandbox.read("etcdha.yaml") + "backup: {location: s3://etcd-backups/prod}\n";
+    sandbox.file("etcdha.yaml", &text);
+    let said = expect(2, sandbox.run("apply")).stderr;
+    assert!(said.contains("duplicate key \"backup\""), "{said}");
 }

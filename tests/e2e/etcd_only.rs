@@ -15,6 +15,8 @@ const NAMES: [&str; 3] = ["e1", "e2", "e3"];
 
 /// Leaves a host as a new installation of its system would.
 const REINSTALL: &str = "systemctl disable --now etcd
+    systemctl disable --now etcdha-snapshot.timer || true
+    rm -rf /etc/systemd/system/etcdha-* /etc/etcdha /usr/local/bin/etcdha /var/backups/etcd
     rm -r /var/lib/etcd /etc/etcd /etc/systemd/system/etcd.service /usr/local/bin/etcd
     rm -rf /var/lib/etcdha
     systemctl daemon-reload; userdel etcd";
@@ -34,7 +36,8 @@ pub(crate) fn empty_hosts(names: &[&str]) -> Masters {
             .map(|it| hosts.host(it).address().to_string()),
     );
     let said = etcdha(&hosts, 0, &format!("init {}", destinations.join(" ")));
-    assert_has(&said, "Next: etcdha apply");
+    assert_has(&said, "3 members, external.");
+    assert_has(&said, "Next: etcdha apply --install-etcd ./etcd");
     hosts
 }
 
@@ -56,6 +59,15 @@ fn assert_tolerates_a_failure(hosts: &Masters) {
     assert_has(&etcdha(hosts, 0, "status"), "tolerates 1 failure");
     assert_has(&etcdha(hosts, 0, APPLY), "Nothing to do");
     hosts.assert_works();
+}
+
+fn assert_saves_encrypted_backups(hosts: &Masters) {
+    for name in NAMES {
+        let script = "systemctl is-active etcdha-snapshot.timer; ls /var/backups/etcd/*.age";
+        shell(hosts.host(name), script);
+    }
+    let verified = etcdha(hosts, 0, "snapshot verify --identity backup.key");
+    assert_has(&verified, "Can be restored");
 }
 
 fn user_of_etcd(host: &Host) -> String {
@@ -80,6 +92,7 @@ fn three_empty_hosts_become_a_cluster_that_outlives_the_host_of_its_ca() {
     assert_eq!(health.matches("is healthy").count(), 3, "{health}");
     assert_eq!(user_of_etcd(hosts.host("e2")), "etcd\n");
     assert_tolerates_a_failure(hosts);
+    assert_saves_encrypted_backups(hosts);
     // The copies of the CA's key are meant to be there.
     assert_has(&etcdha(hosts, 0, "certs check"), "Nothing is wrong");
 
@@ -111,11 +124,9 @@ fn three_empty_hosts_become_a_cluster_that_outlives_the_host_of_its_ca() {
     );
     etcdha(hosts, 0, "apply --yes --allow-quorum-risk");
     let e4 = hosts.host("e4").address();
-    etcdha(
-        hosts,
-        0,
-        &format!("member add e4={e4} --install-etcd etcd --yes"),
-    );
+    let add = format!("member add e4={e4} --install-etcd etcd --yes");
+    assert_has(&etcdha(hosts, 0, &add), "etcdha snapshot schedule install");
+    etcdha(hosts, 0, "snapshot schedule install --yes");
     assert_tolerates_a_failure(hosts);
     let read = follow(hosts, &hosts.run_expecting(0, &client).stdout, "get word");
     assert_eq!(read, "word\nfirst\n");
@@ -388,6 +399,13 @@ fn every_command_that_writes_a_members_files_leaves_them_readable_for_etcd() {
 #[test]
 fn a_field_that_is_not_applied_is_refused_by_name_or_has_no_effect() {
     let hosts = &empty_hosts(&NAMES);
+    // Backups carry the cluster file, so with them every edit has an effect.
+    let file = std::fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
+    let (without_backups, _) = file.split_once("\nbackup:").unwrap();
+    hosts
+        .operator()
+        .write("etcdha.yaml", without_backups)
+        .unwrap();
     etcdha(hosts, 0, APPLY);
     try_each_field(hosts, Kind::PlainEtcd);
 }

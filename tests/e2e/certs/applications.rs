@@ -99,5 +99,7 @@ fn the_advice_of_doctor_gives_an_etcd_the_defaults_that_it_lacks() {
     }
     etcdha(hosts, 0, "member restart --settings --yes");
     assert_has_defaults(hosts, &["e1", "e2", "e3"]);
+    // The backups carry the cluster file, which has the flags now.
+    etcdha(hosts, 0, "snapshot schedule install --yes");
     assert_has(&etcdha(hosts, 0, "apply --yes"), "Nothing to do");
 }

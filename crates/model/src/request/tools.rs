@@ -146,6 +146,8 @@ pub enum SetupRequest {
         etcd_version: Option<String>,
     },
     InitExternal,
+    /// Creates an etcd on hosts that lack its program.
+    ApplyWithProgram,
     PrepareNodes {
         names: Vec<NodeName>,
         packages: Option<PathBuf>,
@@ -196,6 +198,7 @@ impl SetupRequest {
                 line("init --member m1=10.0.0.11").option("--etcd-version", etcd_version)
             }
             Self::InitExternal => line("init --topology external --member e1=10.0.0.11"),
+            Self::ApplyWithProgram => line("apply --install-etcd ./etcd"),
             Self::PrepareNodes { names, packages } => line("node prepare")
                 .values(names)
                 .option("--packages", packages.iter().map(|file| file.display())),

@@ -1,7 +1,7 @@
 //! `init` and `discover`: generates a cluster file from flags, or from the files of hosts
 //! that run etcd or a control plane.
 //!
-//! Invariant: only the cluster file is written, and an existing one is replaced only on request.
+//! Invariant: no host is changed, and an existing cluster file is replaced only on request.
 
 mod certificates;
 mod control_plane;
@@ -31,4 +31,4 @@ pub use other_members::{add_other_members, cluster_of_members};
 pub use overrides::Overrides;
 pub use trial::{Trial, try_cluster_file};
 pub use workers::add_workers;
-pub use write::write_cluster_file;
+pub use write::{ensure_no_cluster_file, ignore_in_git, write_cluster_file};

@@ -19,6 +19,9 @@ pub struct ClusterFile {
     pub notes: Vec<String>,
     /// Validation warnings.
     pub warnings: Vec<String>,
+    /// The file with the secret key of the declared backups, if `init` has declared them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_key: Option<String>,
     /// The text.
     pub content: String,
 }
