@@ -176,7 +176,9 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             .shown_by_phase(session)
             .with_targets(Vec::new());
         let access = || etcd::access(&args.etcd, Some(&spec));
-        let change = args.snapshot.precede(change, &spec.name, access, output)?;
+        let change = args
+            .snapshot
+            .precede(change, (&spec, session), access, output)?;
         let changed = change.run_phases(output, async |active, events| {
             planned.apply(active, events).await
         });
@@ -185,6 +187,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             Changed::Nothing => None,
             Changed::Applied(finished) => Some(finished.receipt),
         };
+        super::snapshot::remember_keys(&spec, session);
         let access = access()?;
         let (verdict, warnings) = tokio::join!(
             Box::pin(apply::verify(

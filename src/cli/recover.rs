@@ -1,12 +1,14 @@
 //! `etcdha recover`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use etcdha_backup::save::{SaveRequest, Saved};
 use etcdha_backup::store::SnapshotListing;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_formats::snapshot::record_path;
+use etcdha_host::files;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::recovering::{Disk, RecoveryObservation};
 use etcdha_inventory::restoring::BackupDetails;
@@ -42,7 +44,9 @@ use crate::cli::output::{Output, elapsed, sanitize};
 use crate::cli::restore::{ClusterRestore, collect_remains, ensure_members_remain};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::{SavedReport, USUAL_DIRECTORY, list_declared_stores, save_unreported};
+use crate::cli::snapshot::{
+    AutomaticSave, SavedReport, USUAL_DIRECTORY, list_declared_stores, save_unreported,
+};
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
@@ -56,7 +60,8 @@ const PROGRAM_VARIABLE: &str = "ETCDHA_ETCD";
 /// saved from there. The command says whether every acknowledged write is in it. Then the cluster
 /// is restored from it, as by `restore`; until then nothing changes on the
 /// hosts. Hosts that have neither etcd's data nor its manifest are left out. The old data is kept.
-/// If the command is interrupted, run it again.
+/// If the command is interrupted, run it again. If the cluster file has recipients, an encrypted backup
+/// takes the place of the snapshot at the end, and --save-only encrypts it at once.
 ///
 /// Examples:
 ///   $ etcdha recover
@@ -66,9 +71,10 @@ const PROGRAM_VARIABLE: &str = "ETCDHA_ETCD";
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RecoverArgs {
-    /// Where to save the snapshot; if the file exists, the name gets a number
-    #[arg(value_name = "FILE", default_value = "rescued.db")]
-    file: PathBuf,
+    /// Where to save the snapshot; if the file exists, the name gets a number [default: rescued.db in
+    /// the state directory]
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
 
     /// An etcd of the members' minor release [default: the one in PATH, or else a copy of a
     /// member's]
@@ -163,7 +169,7 @@ pub(in crate::cli) fn recover_all(
     let args = RecoverArgs {
         kubernetes: common.kubernetes.clone(),
         cluster: common.cluster.clone(),
-        ..RecoverArgs::implied(wait, common.change, &common.state, &common.etcd, session)
+        ..RecoverArgs::implied(wait, common.change, &common.state, &common.etcd)
     };
     recover(&args, spec, None, None, session, output)
 }
@@ -195,13 +201,7 @@ pub(in crate::cli) fn recover_for_restore(
         kubernetes: KubeconfigArgs {
             kubeconfig: request.kubeconfig,
         },
-        ..RecoverArgs::implied(
-            request.wait,
-            request.change,
-            &request.state,
-            &request.etcd,
-            session,
-        )
+        ..RecoverArgs::implied(request.wait, request.change, &request.state, &request.etcd)
     };
     let rival = BackupPlaces {
         directory: None,
@@ -223,15 +223,9 @@ pub(in crate::cli) fn recover_for_restore(
 
 impl RecoverArgs {
     /// Returns the defaults for a recovery that is a part of another command.
-    fn implied(
-        wait: Duration,
-        change: ChangeArgs,
-        state: &StateArgs,
-        etcd: &EtcdArgs,
-        session: &Session,
-    ) -> Self {
+    fn implied(wait: Duration, change: ChangeArgs, state: &StateArgs, etcd: &EtcdArgs) -> Self {
         Self {
-            file: session.run.state().join("rescued.db"),
+            file: None,
             program: None,
             scratch: SCRATCH.into(),
             backups: USUAL_DIRECTORY.into(),
@@ -387,8 +381,35 @@ impl Recovery<'_> {
         Ok(())
     }
 
+    fn file(&self) -> PathBuf {
+        let usual = || self.session.run.state().join("rescued.db");
+        self.args.file.clone().unwrap_or_else(usual)
+    }
+
+    fn automatic_save(&self) -> Result<AutomaticSave<'_>, CliError> {
+        AutomaticSave::new(&self.spec, None, Vec::new(), self.session)
+    }
+
+    /// The restore needs its snapshot unencrypted, also if it is interrupted. Afterwards the data must
+    /// not stay like that, if the cluster file has recipients.
+    fn replace_by_backup(&self, file: &Path) -> Result<(), CliError> {
+        let automatic = self.automatic_save()?;
+        if !automatic.is_encrypted() {
+            return Ok(());
+        }
+        let access = etcd::access(&self.args.etcd, Some(&self.spec))?;
+        let place = block_on(automatic.save(&access, self.output))??;
+        files::remove(file)?;
+        files::remove(record_path(file))?;
+        self.output.note(sanitize(&format!(
+            "The encrypted backup {place} has taken the place of {}.",
+            file.display()
+        )));
+        Ok(())
+    }
+
     fn destination(&self, copies: &DiskCopies) -> Result<PathBuf, CliError> {
-        let file = &self.args.file;
+        let file = &self.file();
         Ok(if self.args.change.dry_run {
             let name = file.file_name().unwrap_or("rescued.db".as_ref());
             copies.scratch().join(name)
@@ -401,7 +422,7 @@ impl Recovery<'_> {
         if self.args.change.dry_run {
             self.output.emit(&PlanReport(&Plan {
                 command: COMMAND.into(),
-                headline: format!("save {}, and change no host", self.args.file.display()),
+                headline: format!("save {}, and change no host", self.file().display()),
                 steps: Vec::new(),
                 checked: rescued.checked,
                 notes: rescued.notes,
@@ -411,10 +432,10 @@ impl Recovery<'_> {
         }
         let is_complete = Some(rescued.is_complete);
         self.output.emit(&SavedReport { saved, is_complete })?;
-        self.output.note(format!(
-            "Next: {}",
-            WorkflowRequest::restore(Backup::in_file(&rescued.file.to_string_lossy()), &[])
-        ));
+        let mut backup = Backup::in_file(&rescued.file.to_string_lossy());
+        backup.needs_identity = saved.record.files.is_some();
+        self.output
+            .note(format!("Next: {}", WorkflowRequest::restore(backup, &[])));
         Ok(ExitCode::Done)
     }
 
@@ -469,8 +490,18 @@ impl Recovery<'_> {
         let dropped = &restore.planned.dropped_v2_keys;
         self.check_v2_keys(dropped)?;
         restore.is_complete = Some(rescued.is_complete && dropped.is_empty());
+        let file = rescued.file.clone();
         rescued.adopt(&mut restore.planned)?;
-        restore.apply(self.args.change, self.session, self.output)
+        let code = restore.apply(self.args.change, self.session, self.output)?;
+        if !self.args.change.dry_run
+            && let Err(error) = self.replace_by_backup(&file)
+        {
+            let (file, why) = (file.display(), error.one_line());
+            self.output.warn(sanitize(&format!(
+                "{file} still has the data unencrypted: {why}"
+            )));
+        }
+        Ok(code)
     }
 }
 
@@ -495,7 +526,20 @@ impl RescueEvents for Recovery<'_> {
     }
 
     async fn save(&self, request: &SaveRequest, access: &ClusterAccess) -> Result<Saved, CliError> {
-        save_unreported(request, access, self.output).await
+        if !self.args.save_only {
+            return save_unreported(request, access, self.output).await;
+        }
+        let automatic = AutomaticSave::new(
+            &self.spec,
+            request.location.path(),
+            Vec::new(),
+            self.session,
+        )?;
+        let request = SaveRequest {
+            endpoint: request.endpoint.clone(),
+            ..automatic.request(request.location.clone())?
+        };
+        save_unreported(&request, access, self.output).await
     }
 }
 

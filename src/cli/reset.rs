@@ -5,14 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_backup::save::SaveRequest;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::NodeName;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_steps::Request;
 use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::reset::Reset;
-use etcdha_workflow::snapshot::files::FileSources;
 use serde::Serialize;
 
 use super::apiserver::parse_wait;
@@ -24,7 +22,7 @@ use super::output::json::v1;
 use super::output::{Output, Page, Report, sanitize};
 use super::runtime::block_on;
 use super::session::Session;
-use super::snapshot::save_unreported;
+use super::snapshot::AutomaticSave;
 use super::{apply, cluster_source, etcd};
 
 /// Take hosts back to bare: one node, or the whole cluster
@@ -48,14 +46,10 @@ pub(super) struct ResetArgs {
     #[arg(value_name = "NODE")]
     nodes: Vec<NodeName>,
 
-    /// The file or directory for the snapshot
-    #[arg(
-        long,
-        value_name = "PATH",
-        default_value = ".",
-        help_heading = "Behaviour"
-    )]
-    snapshot: PathBuf,
+    /// The file or directory for the snapshot [default: the store of backup: in the cluster file, else
+    /// snapshots/ in the state directory]
+    #[arg(long, value_name = "PATH", help_heading = "Behaviour")]
+    snapshot: Option<PathBuf>,
 
     /// Save no snapshot, for an etcd that does not answer
     #[arg(long, help_heading = "Behaviour")]
@@ -113,7 +107,9 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
     let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
     ensure_unlocked(&session.run, &scope, args.change)?;
-    let name = request.spec.name.clone();
+    let spec = request.spec.clone();
+    let automatic =
+        AutomaticSave::new(&spec, args.snapshot.as_deref(), Vec::new(), session)?.off_the_hosts();
 
     block_on(async {
         let planned = Box::pin(Reset::plan(request, &args.nodes)).await;
@@ -121,7 +117,7 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
         let mut snapshot = None;
         let mut change = Change::new(reset.plan.clone(), args.change, &session.run, scope)
             .shown_by_phase(session)
-            .confirmed_by_name(&name);
+            .confirmed_by_name(&spec.name);
         // An interrupted reset has saved its snapshot, and may have stopped etcd since.
         let earlier = session
             .run
@@ -130,15 +126,10 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
         let is_resumed = earlier.is_some_and(|it| is_same_reset(it, &args.nodes));
         let saves = reset.has_data && !args.no_snapshot && !is_resumed;
         if saves {
-            // The default, ".", would read as ".." at the end of the sentence.
-            let place = std::path::absolute(&args.snapshot)?;
-            change
-                .plan
-                .notes
-                .push(format!("First a snapshot is saved in {}.", place.display()));
+            change.plan.notes.push(automatic.announcement());
             let access = reset.etcd();
             change = change.prepared_by(async {
-                snapshot = Some(save(access, args, &name, output).await?);
+                snapshot = Some(save(access, &automatic, output).await?);
                 Ok(())
             });
         }
@@ -173,17 +164,15 @@ fn is_same_reset(earlier: &Request, nodes: &[NodeName]) -> bool {
 /// Saves the snapshot, and returns where it is.
 async fn save(
     access: Result<ClusterAccess, ObserveError>,
-    args: &ResetArgs,
-    name: &str,
+    automatic: &AutomaticSave<'_>,
     output: &Output,
 ) -> Result<String, CliError> {
-    let request = SaveRequest::plain(args.snapshot.clone(), name, FileSources::default().reader());
     let saved = match access {
-        Ok(access) => save_unreported(&request, &access, output).await,
+        Ok(access) => automatic.save(&access, output).await,
         Err(error) => Err(etcd::observe_error(error)),
     };
     let fix = "nothing was changed; to reset without a snapshot: --no-snapshot";
-    Ok(saved.map_err(|error| error.fix(fix))?.location.to_string())
+    saved.map_err(|error| error.fix(fix))
 }
 
 #[cfg(test)]

@@ -168,6 +168,7 @@ fn workflows() -> Vec<Request> {
         }
         .into(),
         SnapshotRequest::MakeKey.into(),
+        SnapshotRequest::EncryptBackups.into(),
         WorkflowRequest::UpdateMember {
             name: "m1".parse().unwrap(),
             knows_address: true,

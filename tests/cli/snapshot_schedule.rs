@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::harness::{Sandbox, expect};
 
 const JOB: &str = "snapshot schedule install /srv/etcd --to s3://etcd-backups/prod --every 6h \
-                   --at 02:30 --keep-last 28 --compress zstd";
+                   --at 02:30 --keep-last 28 --compress zstd --unencrypted";
 
 #[test]
 fn units_are_written_once_and_systemd_takes_them() {
@@ -187,8 +187,7 @@ fn members() -> Sandbox {
 #[test]
 fn a_member_s_job_gets_all_it_needs_or_nothing_is_written() {
     let sandbox = members();
-    let install =
-        "snapshot schedule install --as systemd s3://etcd-backups/prod --nodes m1,m2 --yes";
+    let install = "snapshot schedule install --as systemd s3://etcd-backups/prod --unencrypted --nodes m1,m2 --yes";
     let refused = |line: &str, missing: &str| {
         let said = expect(3, sandbox.run(line)).stderr;
         assert!(
@@ -264,7 +263,7 @@ fn a_schedule_is_removed_with_its_credentials_and_undo_puts_it_back() {
     sandbox.file("s3.env", "AWS_SECRET_ACCESS_KEY=hush\n");
     sandbox.file("m1/var/backups/etcd/old.db", "a snapshot");
     let install = "snapshot schedule install /var/backups/etcd --to s3://etcd-backups/prod \
-                   --environment-file s3.env --node m1,m2 --yes";
+                   --unencrypted --environment-file s3.env --node m1,m2 --yes";
     expect(0, sandbox.run(install));
     let installed = |node: &str| {
         let files = [
@@ -421,9 +420,145 @@ fn without_a_cluster_file_the_plan_says_where_the_job_goes_and_what_it_lacks() {
     let plan = Vec::from_iter(plan.split_whitespace()).join(" ");
     for part in [
         "only on this machine",
-        "Set --keep-last",
+        "except for: 4 last, 14 daily, 8 weekly",
         "Without --recipient",
     ] {
         assert!(plan.contains(part), "{part}: {plan}");
     }
+}
+
+const SERVICE: &str = "m2/etc/systemd/system/etcdha-snapshot.service";
+
+/// Two members with their certificates, whose cluster file ends with this text.
+fn members_with(section: &str) -> Sandbox {
+    let sandbox = members();
+    expect(0, sandbox.run("certs gen m2 --on hosts --yes"));
+    sandbox.file("etcdha.yaml", &(sandbox.read("etcdha.yaml") + section));
+    sandbox.file(
+        "s3",
+        "aws_access_key_id = a\naws_secret_access_key = hush\n",
+    );
+    sandbox
+}
+
+#[test]
+fn a_new_schedule_has_a_retention_and_an_installed_one_gets_none_unasked() {
+    let usual = " --keep-last 4 --keep-daily 14 --keep-weekly 8 ";
+    // scripts/package makes the Debian package's unit like this.
+    let packaged =
+        "snapshot schedule install --as systemd /var/backups/etcd --binary /usr/bin/etcdha --out -";
+    assert!(
+        expect(0, Sandbox::with_state().run(packaged))
+            .stdout
+            .contains(usual)
+    );
+
+    let sandbox = members_with("backup: {location: /var/backups/etcd}\n");
+    let install = |more: &str| {
+        let said = expect(
+            0,
+            sandbox.run(&format!("snapshot schedule install --yes {more}")),
+        );
+        (said.all(), sandbox.read(SERVICE))
+    };
+    assert!(install("").1.contains(usual));
+    install("/var/backups/etcd --node m1,m2 --keep-last 0");
+    for again in ["/var/backups/etcd --node m1,m2 --every 1h", ""] {
+        let (said, unit) = install(again);
+        assert!(!unit.contains("--keep-"), "{unit}");
+        assert!(said.contains("No snapshot is ever deleted"), "{said}");
+    }
+}
+
+#[test]
+fn a_store_gets_nothing_unencrypted_unless_that_is_asked_for() {
+    let sandbox = Sandbox::with_state();
+    sandbox.file(
+        "s3",
+        "aws_access_key_id = a\naws_secret_access_key = hush\n",
+    );
+    let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
+    std::fs::set_permissions(sandbox.path().join("s3"), private).unwrap();
+    // The store is a port of this test, on which nothing answers.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    let run = |command: &str| {
+        let places = format!("--endpoints {server} --s3-endpoint {server} --s3-credentials s3");
+        sandbox.run(&format!("snapshot {command} {places}"))
+    };
+    for command in [
+        "save s3://etcd/prod",
+        "save backups/ --to s3://etcd/prod",
+        "schedule run s3://etcd/prod --once",
+        "schedule follow s3://etcd/prod",
+        "schedule install s3://etcd/prod --out -",
+    ] {
+        let said = expect(2, run(command)).stderr;
+        assert!(said.contains("to s3://etcd/prod unencrypted"), "{said}");
+    }
+    // An installed job starts, and fails only because the port for its metrics is taken.
+    let taken = listener.local_addr().unwrap().to_string();
+    let installed =
+        "schedule run s3://etcd/prod --every 360m --at 00:00 --jitter 300s --timeout 5s";
+    let said = expect(1, run(&format!("{installed} --metrics-listen {taken}"))).stderr;
+    assert!(said.contains(&taken), "{said}");
+
+    let sandbox = members_with("backup:\n  location: s3://etcd/prod\n  store: {credentials: s3}\n");
+    let said = expect(2, sandbox.run("snapshot schedule install --yes")).stderr;
+    assert!(
+        said.contains("backup.unencrypted") && !sandbox.has(SERVICE),
+        "{said}"
+    );
+    sandbox.file(
+        "etcdha.yaml",
+        &(sandbox.read("etcdha.yaml") + "  unencrypted: true\n"),
+    );
+    expect(0, sandbox.run("snapshot schedule install --yes"));
+}
+
+#[test]
+fn one_command_makes_a_key_and_encrypts_the_schedule_that_is_installed() {
+    let sandbox = members_with("");
+    sandbox.file("s3.env", "AWS_SECRET_ACCESS_KEY=hush\n");
+    let by_flags = "snapshot schedule install s3://etcd/prod --unencrypted --environment-file s3.env \
+                    --s3-endpoint https://s3.example --every 1h --keep-last 9 --node m1,m2 --yes";
+    expect(0, sandbox.run(by_flags));
+    let before = sandbox.read("etcdha.yaml");
+    let install = |code, more: &str| {
+        let line = format!("snapshot schedule install --backup-key {more}");
+        expect(code, sandbox.run(&line)).all()
+    };
+    install(0, "backup.key --dry-run");
+    assert!(!sandbox.has("backup.key") && sandbox.read("etcdha.yaml") == before);
+
+    let said = install(0, "backup.key --yes");
+    assert!(
+        said.contains("/backup.key") && !said.contains("AGE-SECRET"),
+        "{said}"
+    );
+    assert_eq!(sandbox.mode("backup.key"), 0o600);
+    let key = expect(0, sandbox.run("snapshot keygen backup.key")).stdout;
+    let recipient = key
+        .split_whitespace()
+        .find(|it| it.starts_with("age1"))
+        .unwrap();
+    let unit = sandbox.read(SERVICE);
+    for part in [
+        " run s3://etcd/prod --every 60m ",
+        " --keep-last 9 --recipient ",
+        recipient,
+        " --s3-endpoint https://s3.example ",
+        "EnvironmentFile=-/etc/etcdha/snapshot/environment\n",
+    ] {
+        assert!(unit.contains(part), "{part}: {unit}");
+    }
+    assert!(sandbox.read("etcdha.yaml").starts_with(&before));
+    assert!(install(0, "backup.key --yes").contains("in place already"));
+    let declared = expect(0, sandbox.run("snapshot schedule install --yes"));
+    assert!(declared.all().contains("in place already"));
+    assert!(install(3, "other.key --yes").contains("other recipients"));
+    assert!(!sandbox.has("other.key"));
+
+    expect(0, sandbox.run("undo --yes"));
+    assert!(sandbox.has("backup.key") && sandbox.read("etcdha.yaml") == before);
 }

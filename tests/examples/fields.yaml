@@ -31,7 +31,7 @@ shared:
     frontend.vip: 169.254.247.1
     frontend.proxy: {program: haproxy, address: 10.0.0.100, interface: eth0}
   - &backup {backup: {location: /var/backups/etcd}}
-  - &store {backup: {location: 's3://bucket/etcd', store: {credentials: /a.ini}}}
+  - &store {backup: {location: 's3://bucket/etcd', unencrypted: true, store: {credentials: /a.ini}}}
   - &server {pki.files.server: {cert: s.crt, key: s.key}}
   - &peer {pki.files.peer: {cert: p.crt, key: p.key}}
   - &client {pki.files.client: {cert: c.crt, key: c.key}}
@@ -189,6 +189,7 @@ cases:
       - [age1vgffd05xz43c72hj6fvfl2cr8a0cc5r6jnverthjqgvgqlpnyflqajn8dm]
     with: *backup
     expect: applied
+  backup.unencrypted: {values: [true, false], with: *backup, expect: 'no effect, because it only permits a store without a recipient'}
   backup.compress: {values: [gzip, 'zstd:19'], with: *backup, expect: applied}
   backup.continuous: {values: [true, false], with: *backup, expect: applied}
   backup.store.endpoint: {values: ['https://a.example', 'https://b.example'], with: *store, expect: applied}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use etcdha_formats::snapshot::RecordedSignature;
 use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_formats::snapshot::saved_files::SavedFiles;
 use etcdha_inventory::EtcdSetup;
@@ -16,6 +17,9 @@ pub const FILE_PREFIX: &str = "file ";
 pub trait HostReader: Debug + Send + Sync {
     /// Collects the files for a rebuild, each encrypted for the recipients.
     fn collect_files(&self, members: &[MemberInfo], recipients: &[Recipient]) -> SavedFiles;
+
+    /// Signs the statement of a record with each CA of these members whose key can be used.
+    fn sign(&self, members: &[MemberInfo], statement: &str) -> Vec<RecordedSignature>;
 
     /// Returns a digest for each of those files, and for each CA, by a name for the operator.
     fn files_in_use(&self) -> BTreeMap<String, String>;

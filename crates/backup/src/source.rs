@@ -15,7 +15,7 @@ use etcdha_formats::snapshot::packing::{
     unpack,
 };
 use etcdha_formats::snapshot::segments::Moment;
-use etcdha_formats::snapshot::{SnapshotRecord, record_path};
+use etcdha_formats::snapshot::{SnapshotRecord, digest, record_path};
 use etcdha_host::bulk::Download;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::{Host, HostPath, scratch, space, stat};
@@ -76,6 +76,19 @@ pub struct Source {
 }
 
 impl Source {
+    /// Returns true if it has a signed record, but not the data whose digest is in that. It reads the
+    /// whole file. The snapshot of a moment was compared before the moment was built.
+    pub fn contradicts_signature(&self) -> bool {
+        let signed = self.record.as_ref().filter(|it| !it.signatures.is_empty());
+        let Some(record) = signed.filter(|_| self.moment.is_none()) else {
+            return false;
+        };
+        // The plain file ends with the digest of what comes before.
+        let size = self.file.metadata().map(|it| it.len().saturating_sub(32));
+        let found = size.and_then(|size| digest(&*self.file, size));
+        !found.is_ok_and(|found| hex(&found) == record.sha256)
+    }
+
     /// Returns what a restore says about it. `is_newest` is as in [`BackupDetails`].
     pub fn details(&self, is_newest: bool) -> BackupDetails {
         BackupDetails {

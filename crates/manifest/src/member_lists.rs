@@ -10,7 +10,7 @@ use etcdha_model::{ClientUrl, MemberSpec};
 
 use super::EtcdSettings;
 use super::patch::content_end;
-use super::yaml::{NodeId, NodeKind, Style, Tree, parse, quote_like};
+use super::yaml::{NodeId, NodeKind, Style, Tree, Yaml, parse, quote_like, write_flow};
 
 /// `etcd.external.endpoints` of a ClusterConfiguration; empty if etcd is local.
 pub fn external_endpoints(text: &str) -> Vec<String> {
@@ -145,6 +145,18 @@ pub fn with_new_member(text: &str, member: &MemberSpec) -> Option<String> {
 pub fn with_setting(text: &str, section: &str, name: &str, value: &str) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
     with_entry(&tree, section, name, &word(&tree, value))
+}
+
+/// Like [`with_setting`], for a value that may be a list or a map. It is written on one line.
+pub fn with_field(
+    text: &str,
+    section: &str,
+    name: &str,
+    value: &serde_json::Value,
+) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let yaml = write_flow(&Yaml::of(value)?, tree.is_flow(tree.root()));
+    with_entry(&tree, section, name, &yaml)
 }
 
 /// Returns the cluster file with `frontend.accept` set.

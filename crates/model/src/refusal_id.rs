@@ -41,6 +41,7 @@ refusal_ids! {
     ApiserverUnverifiable "apiserver-unverifiable",
     BackupIncomplete "backup-incomplete",
     BackupOfOtherCluster "backup-of-other-cluster",
+    BackupOriginUnproven "backup-origin-unproven",
     BumpTooSmall "bump-too-small",
     BundleDamaged "bundle-damaged",
     BundleEncrypted "bundle-encrypted",

@@ -18,7 +18,7 @@ use crate::cli::maintenance::{Maintenance, RollingArgs, SnapshotFirst};
 use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::file_sources;
+use crate::cli::snapshot::remember_keys;
 use crate::cli::{etcd, secrets};
 
 /// Replace keys, and lock the old ones out
@@ -149,7 +149,12 @@ pub(super) fn run(args: &RotateArgs, session: &Session, output: &Output) -> Outc
 /// Under its former name, the command saves no backups.
 pub(super) fn run_as_rotate_ca(args: &RotateCaArgs, session: &Session, output: &Output) -> Outcome {
     let command = connect(&args.common.rolling, session, output)?;
-    block_on(rotate_etcd_ca(command, &args.common, None, session, output))?
+    let spec = command.spec.clone();
+    let code = block_on(rotate_etcd_ca(command, &args.common, None, session, output))??;
+    if !args.common.rolling.common.change.dry_run {
+        remember_keys(&spec, session);
+    }
+    Ok(code)
 }
 
 fn repair(command: &Maintenance<'_>, args: &RollingArgs, session: &Session) -> Outcome {
@@ -171,10 +176,7 @@ async fn back_up(
     session: &Session,
     output: &Output,
 ) -> Result<(), CliError> {
-    let files = file_sources(Some(&command.spec), session)?;
-    backups
-        .save_with(files, &command.spec.name, access, output)
-        .await
+    backups.save(&command.spec, access, session, output).await
 }
 
 /// Running the command again would replace the keys once more.
@@ -217,10 +219,10 @@ async fn rotate_keys(
     )
     .shown_by_phase(session);
     if !change.plan.is_empty() {
-        change
-            .plan
-            .notes
-            .push(args.backups.announcement_of_backups()?);
+        change.plan.notes.push(
+            args.backups
+                .announcement_of_backups(&command.spec, session)?,
+        );
     }
     if course.stages.contains(&RotationStage::Accept) && session.run.interrupted().is_none() {
         change = change.prepared_by(async {
@@ -304,7 +306,10 @@ async fn rotate_etcd_ca(
         Scope::cluster(&command.spec),
     );
     if let Some(backups) = backups.filter(|_| !change.plan.is_empty()) {
-        change.plan.notes.push(backups.announcement_of_backups()?);
+        change
+            .plan
+            .notes
+            .push(backups.announcement_of_backups(&command.spec, session)?);
         if planned.is_beginning {
             change = change.prepared_by(async {
                 let saved = back_up(backups, &command, &command.access, session, output).await;

@@ -221,7 +221,7 @@ impl<'a> Maintenance<'a> {
         );
         if let Some(snapshot) = self.snapshot {
             let access = || Ok(self.access.clone());
-            change = snapshot.precede(change, &self.spec.name, access, self.output)?;
+            change = snapshot.precede(change, (&self.spec, self.session), access, self.output)?;
         }
         change.run(context, self.output).await
     }

@@ -1,34 +1,35 @@
-//! The snapshots that a command saves by itself, such as before a change of etcd's release.
+//! The flags for the snapshots that a command saves by itself, such as before a change of etcd's release.
 
 use std::path::PathBuf;
 
 use clap::Args;
-use etcdha_backup::save::SaveRequest;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_planner::commands::release::needs_snapshot;
-use etcdha_workflow::snapshot::files::FileSources;
+use etcdha_workflow::Cluster;
 
 use crate::cli::change::Change;
 use crate::cli::error::CliError;
-use crate::cli::output::Output;
+use crate::cli::output::{Output, sanitize};
 use crate::cli::recipients::from_flags;
-use crate::cli::snapshot::save_unreported;
+use crate::cli::session::Session;
+use crate::cli::snapshot::AutomaticSave;
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct SnapshotFirst {
-    /// The directory for the snapshots that an upgrade, a downgrade or a rotation saves
+    /// The directory for the snapshots that an upgrade, a downgrade or a rotation saves [default: the
+    /// location of backup: in the cluster file, else snapshots/ in the state directory]
     #[arg(
         long = "snapshot",
         alias = "snapshot-dir",
         env = "ETCDHA_SNAPSHOT_DIR",
         value_name = "DIR",
-        default_value = ".",
         help_heading = "Behaviour"
     )]
-    snapshot_dir: PathBuf,
+    snapshot_dir: Option<PathBuf>,
 
     /// Encrypt those snapshots to this age recipient (age1…), which is public; may be repeated
+    /// [default: backup.recipients of the cluster file]
     #[arg(long, value_name = "AGE1…", help_heading = "Behaviour")]
     recipient: Vec<Recipient>,
 
@@ -43,7 +44,7 @@ impl SnapshotFirst {
     pub(in crate::cli) fn precede<'a>(
         &'a self,
         mut change: Change<'a>,
-        cluster: &'a str,
+        (spec, session): (&'a Cluster, &'a Session),
         access: impl FnOnce() -> Result<ClusterAccess, CliError> + 'a,
         output: &'a Output,
     ) -> Result<Change<'a>, CliError> {
@@ -52,107 +53,53 @@ impl SnapshotFirst {
         if is_saved || !needs_snapshot(&change.plan) {
             return Ok(change);
         }
-        change.plan.notes.push(self.announcement()?);
-        Ok(change.prepared_by(async move { self.save(cluster, &access()?, output).await }))
+        change
+            .plan
+            .notes
+            .push(self.automatic(spec, session)?.announcement());
+        Ok(change.prepared_by(async move {
+            let saved = self.save(spec, &access()?, session, output).await;
+            saved.map_err(|error| error.detail("the cluster was not changed"))
+        }))
     }
 
-    fn recipients(&self) -> Result<Vec<Recipient>, CliError> {
-        from_flags(&self.recipient, self.recipients_file.as_deref())
-    }
-
-    fn announcement(&self) -> Result<String, CliError> {
-        let place = std::path::absolute(&self.snapshot_dir)?;
-        let place = place.display();
-        Ok(if self.recipients()?.is_empty() {
-            format!("First a snapshot is saved in {place}. To encrypt it, add --recipient.")
-        } else {
-            format!("First an encrypted snapshot is saved in {place}.")
-        })
+    fn automatic<'a>(
+        &self,
+        spec: &'a Cluster,
+        session: &'a Session,
+    ) -> Result<AutomaticSave<'a>, CliError> {
+        let recipients = from_flags(&self.recipient, self.recipients_file.as_deref())?;
+        let directory = self.snapshot_dir.as_ref().map(|path| path.join(""));
+        AutomaticSave::new(spec, directory.as_deref(), recipients, session)
     }
 
     /// Returns the note for a rotation, whose backups include the keys if they can be encrypted.
-    pub(in crate::cli) fn announcement_of_backups(&self) -> Result<String, CliError> {
-        let place = std::path::absolute(&self.snapshot_dir)?;
-        let place = place.display();
-        Ok(if self.recipients()?.is_empty() {
+    pub(in crate::cli) fn announcement_of_backups(
+        &self,
+        spec: &Cluster,
+        session: &Session,
+    ) -> Result<String, CliError> {
+        let automatic = self.automatic(spec, session)?;
+        let place = automatic.place();
+        Ok(if automatic.is_encrypted() {
+            format!("Encrypted backups from before and after the rotation go to {place}.")
+        } else {
             format!(
                 "Snapshots from before and after the rotation go to {place}. To encrypt them and add the keys for a rebuild, add --recipient."
             )
-        } else {
-            format!("Encrypted backups from before and after the rotation go to {place}.")
         })
     }
 
-    fn request(&self, files: FileSources, cluster: &str) -> Result<SaveRequest, CliError> {
-        let mut request = SaveRequest::plain(self.snapshot_dir.join(""), cluster, files.reader());
-        request.encoding.recipients = self.recipients()?;
-        Ok(request)
-    }
-
-    async fn save(
+    /// Saves a snapshot, and says where.
+    pub(in crate::cli) async fn save(
         &self,
-        cluster: &str,
+        spec: &Cluster,
         access: &ClusterAccess,
+        session: &Session,
         output: &Output,
     ) -> Result<(), CliError> {
-        let saved = self
-            .save_with(FileSources::default(), cluster, access, output)
-            .await;
-        saved.map_err(|error| error.detail("the cluster was not changed"))
-    }
-
-    /// Saves a snapshot. With a recipient, the files for a rebuild are saved too.
-    pub(in crate::cli) async fn save_with(
-        &self,
-        files: FileSources,
-        cluster: &str,
-        access: &ClusterAccess,
-        output: &Output,
-    ) -> Result<(), CliError> {
-        let request = self.request(files, cluster)?;
-        let saved = Box::pin(save_unreported(&request, access, output)).await?;
-        output.note(format!("Snapshot: {}", saved.location));
+        let place = self.automatic(spec, session)?.save(access, output).await?;
+        output.note(format!("Snapshot: {}", sanitize(&place)));
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_snapshot_before_an_upgrade_is_encrypted_to_the_recipients() {
-        let recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
-        let mut flags = SnapshotFirst {
-            snapshot_dir: "/backups".into(),
-            recipient: Vec::new(),
-            recipients_file: None,
-        };
-        assert!(
-            flags
-                .request(FileSources::default(), "a")
-                .unwrap()
-                .encoding
-                .recipients
-                .is_empty()
-        );
-        flags.recipient.push(recipient.parse().unwrap());
-        assert_eq!(
-            flags
-                .request(FileSources::default(), "a")
-                .unwrap()
-                .encoding
-                .recipients,
-            flags.recipient
-        );
-        assert!(
-            flags
-                .announcement()
-                .unwrap()
-                .contains("an encrypted snapshot")
-        );
-        // The plan is announced before the question, so a wrong file is found before any change.
-        flags.recipients_file = Some("/none/recipients".into());
-        assert!(flags.announcement().is_err());
     }
 }

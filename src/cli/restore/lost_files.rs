@@ -14,8 +14,8 @@ use etcdha_workflow::apply::verify;
 use etcdha_workflow::restore::lost_files::{self, PlannedRepair};
 use serde::Serialize;
 
-use super::CommonArgs;
 use super::dispatch::Restore;
+use super::{CommonArgs, origin};
 use crate::cli::change::{Change, Changed, Scope, ensure_unlocked};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
@@ -44,6 +44,10 @@ pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
     } else {
         None
     };
+    let origin = files
+        .as_ref()
+        .map(|it| origin::judge(&restore, &it.opened, None))
+        .transpose()?;
     let record = files.as_ref().and_then(|it| it.source.record.as_ref());
     let saved_cluster = record.and_then(|it| it.cluster.id.parse().ok());
     let warning = files
@@ -64,6 +68,9 @@ pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
         .plan
         .notes
         .extend(warning.filter(|_| !planned.plan.steps.is_empty()));
+    if !planned.plan.steps.is_empty() {
+        planned.plan.notes.extend(origin.transpose()?);
+    }
     block_on(Box::pin(apply_and_report(
         planned, scope, args, session, output,
     )))?

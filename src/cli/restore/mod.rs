@@ -5,6 +5,7 @@ mod cluster;
 mod cluster_report;
 mod dispatch;
 mod lost_files;
+mod origin;
 mod rebuild;
 mod remains;
 mod report;

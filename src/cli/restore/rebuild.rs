@@ -9,15 +9,15 @@ use etcdha_model::request::Query;
 use etcdha_planner::commands::restore::rebuild::{Lost, NewHost, RebuildRequest};
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
-use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::{self, ApplyRequest};
 use etcdha_workflow::restore::{self as rebuild, PlannedRebuild, Reported};
+use etcdha_workflow::{ObserveError, Refusal};
 use serde::Serialize;
 
 use super::backup::Files;
 use super::dispatch::Restore;
 use super::request::absolute_location;
-use super::{CommonArgs, refused};
+use super::{CommonArgs, origin, refused};
 use crate::cli::apply::request_for;
 use crate::cli::change::{Change, Changed, Scope, checking, ensure_unlocked, is_reviewed};
 use crate::cli::cluster_args::MemberFlag;
@@ -30,7 +30,7 @@ use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::packages::PackagesArgs;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::moment;
+use crate::cli::snapshot::{moment, remember_keys};
 use crate::cli::status::print_control_plane;
 
 /// The flags that only a rebuild has.
@@ -45,6 +45,11 @@ pub(super) struct RebuildArgs {
     /// Checks of kubeadm whose errors are only warnings, comma-separated, such as NumCPU
     #[arg(long, value_name = "CHECKS", value_delimiter = ',')]
     ignore_preflight_errors: Vec<String>,
+
+    /// Use the files of a backup whose signature is wrong, or is missing although the cluster's jobs
+    /// sign. They are used as root
+    #[arg(long)]
+    pub(super) allow_unproven_origin: bool,
 
     #[command(flatten)]
     packages: PackagesArgs,
@@ -76,6 +81,8 @@ pub(super) fn run(
 ) -> Outcome {
     let (args, rebuilding) = (&restore.args.common, &restore.args.rebuild);
     let (session, output, path) = (restore.session, restore.output, &restore.file.file.path);
+    let data = (!lost.keeps_data()).then_some(source);
+    let origin = origin::judge(&restore, &files.opened, data)?;
     let mut request = request_for(restore.remaining(), path, &args.etcd, args.wait, session)?;
     request.packages = rebuilding.packages.open(output)?;
     request.add.program = rebuilding.program.open()?;
@@ -106,14 +113,20 @@ pub(super) fn run(
         ca_place: None,
     };
     block_on(Box::pin(plan_and_apply(
-        request, rebuild, warnings, source, args, session, output,
+        request,
+        rebuild,
+        (origin, warnings),
+        source,
+        args,
+        session,
+        output,
     )))?
 }
 
 async fn plan_and_apply(
     apply: ApplyRequest,
     request: RebuildRequest,
-    warnings: Vec<String>,
+    (origin, warnings): (Result<String, Refusal>, Vec<String>),
     source: &Source,
     args: &CommonArgs,
     session: &Session,
@@ -129,6 +142,9 @@ async fn plan_and_apply(
         error => etcd::observe_error(error),
     })?;
     planned.plan.notes.splice(0..0, warnings);
+    if !planned.plan.is_empty() {
+        planned.plan.notes.insert(0, origin?);
+    }
     let (spec, first_revision) = (planned.spec.clone(), planned.first_revision);
     let snapshot = (!planned.keeps_data).then_some(snapshot);
     let change = Change::new(planned.plan.clone(), args.change, &session.run, scope);
@@ -143,6 +159,7 @@ async fn plan_and_apply(
     };
     // The changes are complete, whatever else turns out to be wrong.
     session.run.succeeded();
+    remember_keys(&spec, session);
     let mut report = RebuildReport {
         name: spec.name.clone(),
         moment: snapshot.as_ref().and_then(|_| moment::document(source)),

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_backup::key::{BackupKey, ensure_key};
+use etcdha_backup::key::PlannedKey;
 use etcdha_model::request::SnapshotRequest;
 use etcdha_model::shell_word;
 use serde::Serialize;
@@ -35,7 +35,7 @@ pub(super) struct KeygenArgs {
 /// A backup key in a file on this machine.
 pub(in crate::cli) struct KeyFile {
     path: PathBuf,
-    key: BackupKey,
+    planned: PlannedKey,
 }
 
 /// Writes a new backup key to `path`, or reads the one that is there. It never replaces a file.
@@ -43,23 +43,34 @@ pub(in crate::cli) struct KeyFile {
 /// # Errors
 /// The file can't be written, or it exists and is not a key.
 pub(in crate::cli) fn ensure_key_file(path: &Path) -> Result<KeyFile, CliError> {
-    Ok(KeyFile {
-        path: path.to_owned(),
-        key: ensure_key(path).map_err(source_error)?,
-    })
+    let file = KeyFile::plan(path)?;
+    file.write()?;
+    Ok(file)
 }
 
 impl KeyFile {
+    /// Like [`ensure_key_file`], but a new key stays in memory until [`KeyFile::write`].
+    pub(super) fn plan(path: &Path) -> Result<Self, CliError> {
+        Ok(Self {
+            path: path.to_owned(),
+            planned: PlannedKey::at(path).map_err(source_error)?,
+        })
+    }
+
+    pub(super) fn write(&self) -> Result<(), CliError> {
+        self.planned.write().map_err(source_error)
+    }
+
     /// Returns the public key, as `backup.recipients` has it.
     pub(in crate::cli) fn recipient(&self) -> String {
-        self.key.recipient.to_string()
+        self.planned.key.recipient.to_string()
     }
 
     /// Says where the key is, and that it must be kept.
     pub(in crate::cli) fn advice(&self) -> String {
         let path = shell_word(&self.path);
         let path = sanitize(&path);
-        let place = if self.key.is_new {
+        let place = if self.planned.key.is_new {
             format!("The secret key is written to {path}.")
         } else {
             format!("{path} has a secret key already, which is kept.")
@@ -78,7 +89,7 @@ impl Report for KeyFile {
         v1::BackupKey {
             path: self.path.display().to_string(),
             recipient: self.recipient(),
-            created: self.key.is_new,
+            created: self.planned.key.is_new,
         }
     }
 

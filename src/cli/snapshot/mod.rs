@@ -1,5 +1,6 @@
 //! `etcdha snapshot`: one file per subcommand.
 
+mod automatic;
 pub(super) mod backups;
 mod before_delete;
 mod drill;
@@ -8,6 +9,7 @@ mod hashkv;
 mod inspect;
 mod intact;
 pub(super) mod keygen;
+mod known_keys;
 mod list;
 pub(super) mod moment;
 mod moment_args;
@@ -23,6 +25,7 @@ pub(super) mod store_args;
 mod total_loss;
 mod verify;
 
+pub(super) use automatic::AutomaticSave;
 pub(super) use backups::{USUAL_DIRECTORY, list_declared_stores};
 use clap::{Args, Subcommand};
 use etcdha_backup::inspect::SnapshotReadError;
@@ -30,9 +33,10 @@ use etcdha_backup::source::Source;
 use etcdha_model::RefusalId;
 use etcdha_model::request::{Backup, SnapshotRequest};
 use etcdha_workflow::Refusal;
+pub(super) use known_keys::remember_keys;
 pub(super) use moment_args::TypedMoment;
 
-pub(super) use save::{SavedReport, file_sources, save_unreported};
+pub(super) use save::{SavedReport, save_unreported};
 use selection::Purpose;
 use source::SourceArgs;
 

@@ -78,29 +78,40 @@ pub(super) struct PruneArgs {
 #[command(next_help_heading = "Keep")]
 pub(super) struct KeepArgs {
     /// The newest N
-    #[arg(long, value_name = "N", default_value_t, hide_default_value = true)]
-    keep_last: usize,
+    #[arg(long, value_name = "N")]
+    keep_last: Option<usize>,
 
     /// The newest of each of the last N hours that have one
-    #[arg(long, value_name = "N", default_value_t, hide_default_value = true)]
-    keep_hourly: usize,
+    #[arg(long, value_name = "N")]
+    keep_hourly: Option<usize>,
 
     /// The newest of each of the last N days that have one
-    #[arg(long, value_name = "N", default_value_t, hide_default_value = true)]
-    keep_daily: usize,
+    #[arg(long, value_name = "N")]
+    keep_daily: Option<usize>,
 
     /// The newest of each of the last N weeks, from Monday, that have one
-    #[arg(long, value_name = "N", default_value_t, hide_default_value = true)]
-    keep_weekly: usize,
+    #[arg(long, value_name = "N")]
+    keep_weekly: Option<usize>,
 }
 
 impl KeepArgs {
+    /// Returns true if a rule is given, even one that is 0.
+    pub(super) fn is_named(self) -> bool {
+        let rules = [
+            self.keep_last,
+            self.keep_hourly,
+            self.keep_daily,
+            self.keep_weekly,
+        ];
+        rules.iter().any(Option::is_some)
+    }
+
     pub(super) fn retention(self) -> Retention {
         Retention {
-            last: self.keep_last,
-            hourly: self.keep_hourly,
-            daily: self.keep_daily,
-            weekly: self.keep_weekly,
+            last: self.keep_last.unwrap_or(0),
+            hourly: self.keep_hourly.unwrap_or(0),
+            daily: self.keep_daily.unwrap_or(0),
+            weekly: self.keep_weekly.unwrap_or(0),
         }
     }
 }

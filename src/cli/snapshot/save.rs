@@ -14,13 +14,14 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::packing::PackOptions;
 use etcdha_model::request::{Query, SnapshotRequest};
-use etcdha_model::{BackupSpec, ClientUrl, SnapshotLocation, counted, some_of};
+use etcdha_model::{ClientUrl, SnapshotLocation, counted, some_of};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::snapshot::files::FileSources;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::backups::named_or_declared_store;
+use super::known_keys::remember_keys;
 use super::pack_args::PackArgs;
 use super::store_args::{self, StoreArgs};
 use crate::cli::args::EtcdArgs;
@@ -40,8 +41,9 @@ use crate::cli::{cluster_source, etcd};
 /// The record beside it (FILE.json) describes it. With compression or encryption, the plain data
 /// never has a file name on disk. In an S3 store, the object appears when it is complete and checked.
 ///
-/// With a recipient, the CAs, keys and manifests are saved too, encrypted on their hosts, so that
-/// `etcdha restore` can rebuild a cluster that has lost all masters. See docs/guides/backups.md.
+/// It is encrypted for the recipients of the cluster file, or for those that you name. Then the CAs,
+/// keys and manifests are saved too, encrypted on their hosts, so that `etcdha restore` can rebuild a
+/// cluster that has lost all masters. See docs/guides/backups.md.
 ///
 /// Examples:
 ///   $ etcdha snapshot save /var/backups/etcd/          # etcd-20260203T040506Z.db
@@ -101,17 +103,16 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
     let places = || args.to.iter().chain([&location]);
     let store = args.store.completed(session, places()).access(places())?;
     let backup = spec.as_ref().and_then(|spec| spec.backup.as_ref());
+    let mut encoding = args.pack.packing_for(places(), backup)?;
+    if args.path.is_none() {
+        encoding.compression = encoding.compression.or(backup.and_then(|it| it.compress));
+    }
     let request = SaveRequest {
-        encoding: encoding(args, &location, backup, output)?,
-        location,
         copies: args.to.clone(),
-        hosts: file_sources(spec.as_ref(), session)?.reader(),
         scratch: args.pack.scratch.clone(),
-        spares_etcd: false,
         store,
         endpoint: args.endpoint.clone(),
-        cluster_name: spec.map(|cluster| cluster.spec.name),
-        now: Timestamp::now(),
+        ..request_for(spec.as_ref(), location, encoding, session)?
     };
     block_on(async {
         let plan = make_plan(&request, &access, output).await?;
@@ -120,6 +121,9 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
             return Ok(ExitCode::Done);
         }
         let saved = execute(&plan, &request, &access, output).await?;
+        if let Some(spec) = &spec {
+            remember_keys(spec, session);
+        }
         output.emit(&SavedReport {
             saved: &saved,
             is_complete: None,
@@ -137,44 +141,30 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
     })?
 }
 
-/// A snapshot for a declared location is encrypted like the others there. Elsewhere it stays plain
-/// unless a flag says otherwise, because a script may hand it to etcdutl.
-fn encoding(
-    args: &SaveArgs,
-    location: &SnapshotLocation,
-    backup: Option<&BackupSpec>,
-    output: &Output,
-) -> Result<PackOptions, CliError> {
-    let mut options = args.pack.packing()?;
-    let Some(backup) = backup else {
-        return Ok(options);
-    };
-    if args.path.is_none() {
-        options.compression = options.compression.or(backup.compress);
-    }
-    if !options.recipients.is_empty() || backup.recipients.is_empty() {
-        return Ok(options);
-    }
-    if backup
-        .locations()
-        .any(|it| it.join("") == location.join(""))
-    {
-        let recipients = backup.recipients.iter().map(|text| text.parse());
-        options.recipients = recipients
-            .collect::<Result<_, _>>()
-            .map_err(|error| CliError::usage(format!("backup.recipients: {error}")))?;
-    } else {
-        output.warn(sanitize(&format!(
-            "this snapshot is not encrypted; to encrypt it like the declared backups, add \
-             --recipient {}",
-            backup.recipients.join(" --recipient ")
-        )));
-    }
-    Ok(options)
+/// Returns the request from which every command starts. With recipients, it includes the files for a
+/// rebuild.
+pub(super) fn request_for(
+    spec: Option<&Cluster>,
+    location: SnapshotLocation,
+    encoding: PackOptions,
+    session: &Session,
+) -> Result<SaveRequest, CliError> {
+    Ok(SaveRequest {
+        location,
+        copies: Vec::new(),
+        encoding,
+        hosts: file_sources(spec, session)?.reader(),
+        scratch: None,
+        spares_etcd: false,
+        store: None,
+        endpoint: None,
+        cluster_name: spec.map(|spec| spec.name.clone()),
+        now: Timestamp::now(),
+    })
 }
 
 /// Returns where the files for a rebuild are found: on the cluster's hosts, or else on this one.
-pub(in crate::cli) fn file_sources(
+pub(super) fn file_sources(
     spec: Option<&Cluster>,
     session: &Session,
 ) -> Result<FileSources, CliError> {

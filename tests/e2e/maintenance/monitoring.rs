@@ -62,9 +62,12 @@ fn backups_are_examined(hosts: &Masters) -> Value {
         urgent.is_empty() && report["toleratesFailures"] == 1,
         "{report}"
     );
-    let advice = "snapshot schedule install --as systemd /var/backups/etcd --keep-last 8";
-    assert_has(&report.to_string(), advice);
-    etcdha(hosts, 0, &format!("{advice} --continuous --yes"));
+    assert_has(
+        &report.to_string(),
+        "snapshot schedule install --backup-key",
+    );
+    let install = "snapshot schedule install /var/backups/etcd --continuous --yes";
+    etcdha(hosts, 0, install);
     capture(&mut hosts.etcdha(&[
         "snapshot",
         "drill",

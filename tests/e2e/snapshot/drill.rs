@@ -323,6 +323,7 @@ fn recorded_otherwise(snapshot: &Path, dir: &Path) -> PathBuf {
         stored: None,
         files: None,
         equal_to: vec!["m1".into()],
+        signatures: Vec::new(),
     };
     fs::write(record_path(&copy), record.to_json().unwrap()).unwrap();
     copy

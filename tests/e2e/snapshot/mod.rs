@@ -17,6 +17,7 @@ mod rollback;
 mod save;
 mod save_concurrent;
 mod schedule;
+mod signed;
 mod store;
 mod store_proxy;
 pub(crate) mod store_server;

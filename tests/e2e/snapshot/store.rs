@@ -54,6 +54,9 @@ impl Fixture {
         command
             .envs(self.store.variables())
             .env("ETCDHA_SCRATCH", &self.scratch);
+        if args.contains(&"save") && !args.iter().any(|it| it.starts_with("--recipient")) {
+            command.arg("--unencrypted");
+        }
         command
     }
 

@@ -134,13 +134,19 @@ async fn a_store_behind_tls_is_verified_against_its_ca() {
     let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     fs::write(&stranger, other.cert.pem()).unwrap();
 
-    let refused = snapshot(&["save", SNAPSHOT, "--s3-ca", stranger.to_str().unwrap()]);
+    let refused = snapshot(&[
+        "save",
+        SNAPSHOT,
+        "--unencrypted",
+        "--s3-ca",
+        stranger.to_str().unwrap(),
+    ]);
     let shown = format!("{}{}", refused.stdout, refused.stderr);
     assert!(!refused.status.success(), "{shown}");
     assert!(shown.to_lowercase().contains("certificate"), "{shown}");
     assert!(store.keys("prod").is_empty());
 
-    let saved = snapshot(&["save", SNAPSHOT, "--s3-ca", ca]);
+    let saved = snapshot(&["save", SNAPSHOT, "--unencrypted", "--s3-ca", ca]);
     assert!(saved.status.success(), "{}{}", saved.stdout, saved.stderr);
     assert_eq!(store.keys("prod"), ["a.db", "a.db.json"]);
     let verified = snapshot(&["verify", SNAPSHOT, "--s3-ca", ca]);

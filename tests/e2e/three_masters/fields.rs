@@ -7,8 +7,8 @@ use serde_json::Value;
 use super::bare::bare;
 use crate::kubernetes::masters::Masters;
 
-/// The values of these fields name hosts, programs or files that the test does not have.
-const LEFT_OUT: [&str; 11] = [
+/// The values of these fields need hosts, programs, files or backups that the test does not have.
+const LEFT_OUT: [&str; 12] = [
     "ssh.",
     "members[].ssh",
     "members[].address",
@@ -16,6 +16,7 @@ const LEFT_OUT: [&str; 11] = [
     "members[].peerHost",
     "apiserver.controlPlaneEndpoint",
     "frontend.",
+    "backup.unencrypted",
     "etcd.image",
     "pki.ca.",
     "pki.templates",

@@ -87,6 +87,11 @@ pub async fn build(
             "it has a later revision than its record".to_owned(),
         ));
     }
+    if base.contradicts_signature() {
+        return Err(damaged(
+            "it does not have the data that was signed".to_owned(),
+        ));
+    }
     let record = base.record.as_deref();
     let moment = Moment {
         revision,

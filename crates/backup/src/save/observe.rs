@@ -236,6 +236,7 @@ fn directory_of(path: &Path) -> &Path {
 mod tests {
     use std::collections::BTreeMap;
 
+    use etcdha_formats::snapshot::RecordedSignature;
     use etcdha_formats::snapshot::packing::Recipient;
     use etcdha_formats::snapshot::saved_files::SavedFiles;
     use etcdha_inventory::EtcdSetup;
@@ -249,6 +250,10 @@ mod tests {
     impl HostReader for NoHosts {
         fn collect_files(&self, _: &[MemberInfo], _: &[Recipient]) -> SavedFiles {
             SavedFiles::default()
+        }
+
+        fn sign(&self, _: &[MemberInfo], _: &str) -> Vec<RecordedSignature> {
+            Vec::new()
         }
 
         fn files_in_use(&self) -> BTreeMap<String, String> {

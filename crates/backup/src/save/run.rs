@@ -19,6 +19,7 @@ use etcdha_formats::snapshot::{
 use etcdha_host::files::FileError;
 use etcdha_host::staged::Spool;
 use etcdha_model::SnapshotLocation;
+use etcdha_model::etcd::MemberInfo;
 use etcdha_model::{Sha256, hex};
 use jiff::Timestamp;
 
@@ -305,6 +306,8 @@ async fn store_everywhere(
     let mut record = record(plan, candidate, &snapshot, now);
     let (files, recorded) = archive(plan, &snapshot.encryption_keys).await?.unzip();
     record.files = recorded;
+    let (hosts, members, statement) = (plan.hosts.clone(), members(plan), record.statement());
+    record.signatures = run_blocking(move || hosts.sign(&members, &statement)).await;
     let EncodedFile {
         spool,
         bytes,
@@ -357,7 +360,7 @@ async fn archive(
     if recipients.is_empty() {
         return Ok(None);
     }
-    let members: Vec<_> = plan.view.members.iter().map(|it| it.info.clone()).collect();
+    let members = members(plan);
     let saved = run_blocking(move || hosts.collect_files(&members, &recipients)).await;
     let archive = saved.to_tar().map_err(|source| FileError {
         action: "archive the files for",
@@ -370,6 +373,10 @@ async fn archive(
         ..saved.recorded(encryption_keys)
     };
     Ok(Some((archive, recorded)))
+}
+
+fn members(plan: &SavePlan) -> Vec<MemberInfo> {
+    plan.view.members.iter().map(|it| it.info.clone()).collect()
 }
 
 fn record(
@@ -421,5 +428,6 @@ fn record(
             hash: snapshot.hash.hash,
         },
         equal_to: snapshot.comparison.equal.clone(),
+        signatures: Vec::new(),
     }
 }

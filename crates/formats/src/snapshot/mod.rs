@@ -44,8 +44,8 @@ pub use progress::ProgressFn;
 pub use receive::{ReceiveError, Received, Receiver};
 pub use record::example_record;
 pub use record::{
-    RecordError, RecordedCluster, RecordedFile, RecordedHash, RecordedMember, SnapshotRecord,
-    record_path,
+    RecordError, RecordedCluster, RecordedFile, RecordedHash, RecordedMember, RecordedSignature,
+    SnapshotRecord, record_path,
 };
 pub use retention::{Reason, Retention};
 pub use small_buckets::{LeasesAndAuth, leases_and_auth};

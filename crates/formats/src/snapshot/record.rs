@@ -54,6 +54,21 @@ pub struct SnapshotRecord {
     /// The names of the members that returned the same hash when it was taken, which verifies it
     /// against the cluster. Empty if it could not be compared.
     pub equal_to: Vec<String>,
+    /// Signatures of [`SnapshotRecord::statement`] by the cluster's CAs; absent before 0.5.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signatures: Vec<RecordedSignature>,
+}
+
+/// The signature of one CA.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RecordedSignature {
+    /// The purpose of the CA, such as `etcd CA`.
+    pub signer: String,
+    /// Its public key, as a PEM block.
+    pub public_key: String,
+    /// The signature, as a PEM block.
+    pub value: String,
 }
 
 /// The cluster of a snapshot.
@@ -171,6 +186,23 @@ impl SnapshotRecord {
         Ok(text)
     }
 
+    /// Returns the text that is signed. It has the digests of the data and of the files for a rebuild.
+    ///
+    /// Stored signatures depend on these bytes, so they must never change. The first line keeps a CA's
+    /// signature from passing for that of a certificate. The name comes last, as it may have any text.
+    pub fn statement(&self) -> String {
+        let files = self.files.as_ref().map_or("", |it| it.sha256.as_str());
+        format!(
+            "etcdha backup 1\ntime {}\nrevision {}\ndata {}\nfiles {}\ncluster {}\nname {}\n",
+            self.taken_at.as_second(),
+            self.revision,
+            self.sha256,
+            files,
+            self.cluster.id,
+            self.cluster.name.as_deref().unwrap_or_default()
+        )
+    }
+
     /// The size of the file as stored.
     pub fn stored_bytes(&self) -> u64 {
         let stored = self.stored.as_ref();
@@ -234,6 +266,7 @@ pub fn example_record() -> SnapshotRecord {
             hash: u32::MAX,
         },
         equal_to: vec!["m1".into()],
+        signatures: Vec::new(),
     }
 }
 
@@ -247,6 +280,17 @@ mod tests {
     fn what_is_written_reads_back() {
         let text = example_record().to_json().unwrap();
         assert_eq!(SnapshotRecord::parse(&text).unwrap(), example_record());
+    }
+
+    #[test]
+    fn the_signed_text_is_that_of_stored_signatures() {
+        let expected = format!(
+            "etcdha backup 1\ntime 1770091506\nrevision {}\ndata {}\nfiles \n\
+             cluster cdf818194e3a8c32\nname prod\n",
+            i64::MAX,
+            "00".repeat(32)
+        );
+        assert_eq!(example_record().statement(), expected);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin, SavedFiles, SavedHost};
 use etcdha_manifest::encryption_config::EncryptionConfig;
 use etcdha_model::file_text;
@@ -19,6 +20,8 @@ type Contents = BTreeMap<(Origin, PathBuf), Zeroizing<Vec<u8>>>;
 pub struct OpenedFiles {
     /// The archive, as it is stored.
     pub saved: SavedFiles,
+    /// For each archive that has contributed to it, the record that has the archive's digest.
+    pub records: Vec<Option<SnapshotRecord>>,
     contents: Contents,
 }
 
@@ -39,7 +42,11 @@ impl fmt::Debug for OpenedFiles {
 
 impl OpenedFiles {
     pub fn new(saved: SavedFiles, contents: Contents) -> Self {
-        Self { saved, contents }
+        Self {
+            saved,
+            records: vec![None],
+            contents,
+        }
     }
 
     pub fn read(&self, origin: Origin, path: impl AsRef<Path>) -> Option<&[u8]> {
@@ -91,6 +98,7 @@ impl OpenedFiles {
 
     /// Takes over the later contents of the cluster file, and of the files that all hosts share.
     pub fn update_from(&mut self, later: &Self) {
+        self.records.extend(later.records.iter().cloned());
         for (origin, host) in &mut self.saved.hosts {
             let is_common = |file: &OpenedFile<'_>| {
                 file.purpose != FilePurpose::Model

@@ -63,6 +63,8 @@ pub enum SnapshotRequest {
     InstallSchedule {
         is_declared: bool,
     },
+    /// Makes a backup key, declares backups that are encrypted for it, and installs them.
+    EncryptBackups,
     RemoveSchedule,
 }
 
@@ -87,6 +89,7 @@ impl SnapshotRequest {
             Self::InstallSchedule { .. } => {
                 line("snapshot schedule install --as systemd /var/backups/etcd --keep-last 8")
             }
+            Self::EncryptBackups => line("snapshot schedule install --backup-key backup.key"),
             Self::RemoveSchedule => line("snapshot schedule remove NODE"),
         }
     }

@@ -17,7 +17,7 @@ pub enum WorkflowRequest {
         backup: Backup,
         flags: Vec<String>,
     },
-    /// Rebuilds the cluster from its members' disks, and saves their data in `rescued.db` first.
+    /// Rebuilds the cluster from its members' disks, and saves their data in a snapshot first.
     Recover {
         flags: Vec<String>,
     },
@@ -70,7 +70,10 @@ impl WorkflowRequest {
             Self::Restore { backup, flags } => {
                 line("restore").values(backup.arguments()).values(flags)
             }
-            Self::Recover { flags } => line("recover rescued.db").values(flags),
+            Self::Recover { flags } if flags.iter().any(|flag| flag == "--save-only") => {
+                line("recover rescued.db").values(flags)
+            }
+            Self::Recover { flags } => line("recover").values(flags),
             Self::UpdateMember {
                 name,
                 knows_address,

@@ -31,13 +31,17 @@ pub struct BackupSpec {
     /// The time of day in UTC from which the intervals count.
     #[schemars(default, with = "String")]
     pub at: TimeOfDay,
-    /// Which snapshots are kept. Without a rule, none is ever deleted.
-    #[schemars(default)]
+    /// Which snapshots are kept. Default: {last: 4, daily: 14, weekly: 8}. If all rules are 0, none
+    /// is ever deleted.
+    #[schemars(default = "usual_keep")]
     pub keep: KeepSpec,
     /// The public keys (age1…) for which backups are encrypted. etcdha snapshot keygen makes one.
     /// Without a recipient, a backup lacks the CAs, keys and manifests.
     #[schemars(default)]
     pub recipients: Vec<String>,
+    /// Whether backups may go to an S3 store without a recipient.
+    #[schemars(default)]
+    pub unencrypted: bool,
     /// The compression: zstd, gzip, or one of them with a level, such as zstd:19.
     #[schemars(with = "Option<String>")]
     pub compress: Option<Compression>,
@@ -65,6 +69,10 @@ pub struct KeepSpec {
     pub daily: usize,
     /// Keeps the newest snapshot of this many weeks.
     pub weekly: usize,
+}
+
+fn usual_keep() -> KeepSpec {
+    KeepSpec::USUAL
 }
 
 /// How an S3-compatible store is reached.
@@ -171,7 +179,6 @@ impl BackupSpec {
     /// usual retention, encrypted for `recipient`.
     pub fn encrypted_for(recipient: String) -> Self {
         Self {
-            keep: KeepSpec::USUAL,
             recipients: vec![recipient],
             ..Self::new(SnapshotLocation::Path(Self::USUAL_DIRECTORY.into()))
         }
@@ -184,8 +191,9 @@ impl BackupSpec {
             copies: Vec::new(),
             every: Interval::default(),
             at: TimeOfDay::default(),
-            keep: KeepSpec::default(),
+            keep: KeepSpec::USUAL,
             recipients: Vec::new(),
+            unencrypted: false,
             compress: None,
             continuous: false,
             store: StoreSpec::default(),
@@ -221,6 +229,13 @@ impl KeepSpec {
 }
 
 impl ClusterSpec {
+    /// Returns true if the cluster file has a rule under `backup.keep`.
+    pub fn names_retention(&self) -> bool {
+        let is_written = |key: &str| self.written.get(&format!("backup.keep.{key}")).is_some();
+        let mut rules = KeepSpec::USUAL.rules().into_iter();
+        rules.any(|(key, _)| is_written(key))
+    }
+
     /// Returns the nodes that run the schedule of `backup:`. These are the masters, because only they
     /// have Kubernetes' keys, or the members of an etcd that has no masters.
     pub fn backup_hosts(&self) -> Vec<&MemberSpec> {

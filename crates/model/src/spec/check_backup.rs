@@ -29,6 +29,10 @@ pub(super) fn check(backup: &BackupSpec, found: &mut Vec<Diagnostic>) {
     for (index, text) in backup.recipients.iter().enumerate() {
         found.extend(recipient(&format!("backup.recipients[{index}]"), text));
     }
+    if backup.unencrypted && !backup.recipients.is_empty() {
+        let message = "backup.unencrypted contradicts backup.recipients";
+        found.push(Diagnostic::error("backup.unencrypted", message).fix("delete one of them"));
+    }
     found.extend(backup.store.endpoint.as_deref().and_then(endpoint));
     let uses_store = places.iter().any(|(_, place)| place.path().is_none());
     if !uses_store && backup.store.endpoint.is_some() {

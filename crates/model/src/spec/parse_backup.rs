@@ -17,6 +17,7 @@ pub(super) const BACKUP: &[&str] = &[
     "at",
     "keep",
     "recipients",
+    "unencrypted",
     "compress",
     "continuous",
     "store",
@@ -58,6 +59,10 @@ pub(super) fn section(reader: &mut Reader<'_>, root: &Section<'_>) -> Option<Bac
     set(&mut backup.at, section.parsed(reader, "at", expected));
     backup.keep = keep(reader, &section);
     backup.recipients = texts(reader, &section, "recipients");
+    set(
+        &mut backup.unencrypted,
+        boolean(reader, &section, "unencrypted"),
+    );
     backup.compress = section.parsed(reader, "compress", COMPRESSION);
     set(
         &mut backup.continuous,
@@ -71,6 +76,9 @@ pub(super) fn section(reader: &mut Reader<'_>, root: &Section<'_>) -> Option<Bac
 
 fn keep(reader: &mut Reader<'_>, backup: &Section<'_>) -> KeepSpec {
     let section = reader.section("backup.keep", backup.get("keep"), KEEP);
+    if KEEP.iter().all(|key| section.get(key).is_none()) {
+        return KeepSpec::USUAL;
+    }
     let mut count = |key| section.parsed(reader, key, "a number from 0").unwrap_or(0);
     KeepSpec {
         last: count("last"),

@@ -19,9 +19,13 @@ pub(super) fn section(text: &mut Text, backup: &BackupSpec) {
     text.field("at", at, backup.at == TimeOfDay::default());
     let rules = backup.keep.rules();
     let rules = rules.map(|(key, count)| (key, (count > 0).then(|| count.to_string())));
-    text.optional("keep", map(&rules), "{last: 4, daily: 14}");
+    let keep = map(&rules).unwrap_or_else(|| "{last: 0}".to_owned());
+    text.field("keep", keep, false);
     let recipients = (!backup.recipients.is_empty()).then(|| list(&backup.recipients));
     text.optional("recipients", recipients, "[age1…]");
+    if backup.unencrypted {
+        text.field("unencrypted", true, false);
+    }
     text.optional("compress", backup.compress, "zstd");
     text.field("continuous", backup.continuous, !backup.continuous);
     let store = &backup.store;

@@ -246,6 +246,7 @@ fn good_run(now: Timestamp) -> LastRun {
         error: None,
         files: None,
         is_elsewhere: None,
+        is_signed: false,
         last_saved: None,
         before_empty_start: None,
     }

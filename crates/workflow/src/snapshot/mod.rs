@@ -3,5 +3,7 @@
 
 pub mod drill;
 pub mod files;
+pub mod known_keys;
+pub mod on_hosts;
 pub mod restore;
 pub mod schedule;

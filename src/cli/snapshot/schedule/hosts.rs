@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use etcdha_model::{MemberSpec, NodeName};
 use etcdha_workflow::Cluster;
+use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::hosts::identity;
 
 use crate::cli::cluster_source;
@@ -25,11 +26,12 @@ pub(super) struct Members {
 /// # Errors
 /// An unknown name, or a host that is unreachable or is not the declared one.
 pub(super) fn choose(
+    file: Option<ClusterFile>,
     nodes: &[NodeName],
     is_declared: bool,
     session: &Session,
 ) -> Result<Option<Members>, CliError> {
-    let Some(file) = cluster_source::read(session)? else {
+    let Some(file) = file else {
         return nodes
             .is_empty()
             .then_some(None)

@@ -16,8 +16,11 @@ use etcdha_planner::commands::schedule::{
 use etcdha_steps::Plan;
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::hosts::files::operator_node;
-use etcdha_workflow::snapshot::schedule::{add_leftovers, observe_members, observe_this_machine};
+use etcdha_workflow::snapshot::schedule::{
+    add_leftovers, observe_members, observe_members_after_edit, observe_this_machine,
+};
 
+use super::backup_key::KeySetup;
 use super::hosts::{self, Members};
 use super::job::JobOptions;
 use crate::cli::args::{ChangeArgs, is_stdout};
@@ -28,10 +31,11 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
+use crate::cli::snapshot::remember_keys;
 use crate::cli::snapshot::store_args::location_parser;
 
 /// The flags that would contradict `backup:` in the cluster file.
-const DECLARED_FLAGS: [&str; 13] = [
+const DECLARED_FLAGS: [&str; 14] = [
     "to",
     "every",
     "at",
@@ -44,6 +48,7 @@ const DECLARED_FLAGS: [&str; 13] = [
     "compress",
     "recipient",
     "recipients-file",
+    "unencrypted",
     "continuous",
 ];
 
@@ -60,6 +65,9 @@ const OVERRULED_FLAGS: [&str; 6] = [
 /// Install a snapshot schedule: systemd units, a CronJob or a static pod
 ///
 /// Without LOCATION, it installs what backup: in the cluster file declares, as `etcdha apply` does.
+/// --backup-key declares that first, for a cluster that has no encrypted backups yet. A new schedule
+/// keeps the last 4 snapshots, 14 daily and 8 weekly ones, unless it has a --keep flag; --keep-last 0
+/// keeps all.
 ///
 /// systemd: a service and a timer, which catches up if the host was off. static-pod: a pod that
 /// runs permanently. Both go to all members if the cluster file reaches them by ssh, else to this
@@ -73,6 +81,7 @@ const OVERRULED_FLAGS: [&str; 6] = [
 ///
 /// Examples:
 ///   $ etcdha snapshot schedule install
+///   $ etcdha snapshot schedule install --backup-key backup.key
 ///   $ etcdha snapshot schedule install /var/backups/etcd --every 6h --keep-last 28
 ///   $ etcdha snapshot schedule install --as cronjob s3://etcd-backups/prod \
 ///       --image REGISTRY/etcdha --secret etcdha-s3 --compress zstd --recipient age1…
@@ -95,6 +104,11 @@ pub(super) struct InstallArgs {
     /// A directory, or s3://BUCKET/PREFIX [default: backup: in the cluster file]
     #[arg(value_name = "LOCATION", value_parser = location_parser())]
     place: Option<SnapshotLocation>,
+
+    /// Make a backup key in this file unless it has one, and declare backups that are encrypted for it
+    /// in the cluster file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["place", "nodes"], help_heading = "Target")]
+    backup_key: Option<PathBuf>,
 
     /// Also save every write between two snapshots, with the service etcdha-follow; for systemd
     #[arg(long, help_heading = "When")]
@@ -247,6 +261,11 @@ impl InstallArgs {
             Kind::StaticPod => JobFile::StaticPod,
         };
         let mut job = self.job.settings(place.clone())?;
+        let declared = file.and_then(|file| file.checked.spec.backup.as_ref());
+        job.encoding = self
+            .job
+            .pack
+            .packing_for(self.job.to.iter().chain([place]), declared)?;
         job.config = match kind {
             // A service does not start in the current directory, so pass the path explicitly.
             JobFile::Systemd => file.map(|file| file.path.clone()),
@@ -338,24 +357,38 @@ fn schedule_error(error: ScheduleError) -> CliError {
     }
 }
 
-/// Reads the hosts, and returns what each of them gets.
+/// Reads the hosts. `setup` has the cluster file as it is going to be.
+fn observe(
+    schedule: &ScheduleRequest,
+    members: Option<&Members>,
+    setup: Option<&KeySetup>,
+    only_printed: bool,
+) -> Result<BackupJobs, CliError> {
+    let Some(Members { spec, file, chosen }) = members else {
+        return Ok(observe_this_machine(schedule, only_printed)?);
+    };
+    let chosen = Vec::from_iter(chosen);
+    Ok(match setup {
+        Some(setup) => {
+            observe_members_after_edit(schedule, spec, (file, &setup.declaration.text), &chosen)?
+        }
+        None => observe_members(schedule, spec, file, &chosen)?,
+    })
+}
+
+/// Returns what each host gets.
 fn requests(
     schedule: &ScheduleRequest,
     members: Option<&Members>,
-    only_printed: bool,
-) -> Result<(Vec<InstallRequest>, BackupJobs), CliError> {
-    let (requests, jobs) = match members {
-        Some(Members { spec, file, chosen }) => {
-            let chosen = Vec::from_iter(chosen);
-            let jobs = observe_members(schedule, spec, file, &chosen)?;
-            (schedule.for_members(spec, &chosen, &jobs), jobs)
+    jobs: &BackupJobs,
+) -> Result<Vec<InstallRequest>, CliError> {
+    let requests = match members {
+        Some(Members { spec, chosen, .. }) => {
+            schedule.for_members(spec, &Vec::from_iter(chosen), jobs)
         }
-        None => {
-            let jobs = observe_this_machine(schedule, only_printed)?;
-            (schedule.for_this_machine(&jobs), jobs)
-        }
+        None => schedule.for_this_machine(jobs),
     };
-    Ok((requests.map_err(schedule_error)?, jobs))
+    requests.map_err(schedule_error)
 }
 
 fn print(requests: &[InstallRequest], output: &Output) -> Outcome {
@@ -383,24 +416,36 @@ fn remove_leftovers(
 }
 
 pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Outcome {
-    let file = cluster_source::read(session)?;
+    let setup = args
+        .backup_key
+        .as_deref()
+        .map(|path| KeySetup::plan(path, session))
+        .transpose()?;
+    let file = match &setup {
+        Some(setup) => Some(setup.file.clone()),
+        None => cluster_source::read(session)?,
+    };
     let schedule = args.schedule(file.as_ref(), session, output)?;
     args.check(&schedule, output)?;
     let only_writes = args.kind == Kind::Cronjob || args.directory().is_some();
     let members = if only_writes {
         None
     } else {
-        hosts::choose(&args.nodes, schedule.is_declared, session)?
+        hosts::choose(file.clone(), &args.nodes, schedule.is_declared, session)?
     };
-    let (requests, mut jobs) = requests(&schedule, members.as_ref(), args.prints())?;
+    let mut jobs = observe(&schedule, members.as_ref(), setup.as_ref(), args.prints())?;
+    let names_retention = match file.as_ref().filter(|_| schedule.is_declared) {
+        Some(file) => file.checked.spec.names_retention(),
+        None => args.job.keep.is_named(),
+    };
+    let schedule = schedule.with_default_retention(names_retention, &jobs);
+    let requests = requests(&schedule, members.as_ref(), &jobs)?;
     if args.prints() {
         return print(&requests, output);
     }
+    let chosen = members.iter().flat_map(|it| it.spec.nodes(&it.chosen));
     let mut context = Context {
-        nodes: members.as_ref().map_or_else(
-            || vec![operator_node()],
-            |members| members.spec.nodes(&members.chosen),
-        ),
+        nodes: chosen.chain([operator_node()]).collect(),
         hosts: session.hosts(),
         ..Context::default()
     };
@@ -419,23 +464,45 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     {
         remove_leftovers(members, &mut jobs, &mut plan, &mut context)?;
     }
-    let scope = members.map(|members| Scope::cluster(&members.spec));
-    let change = Change::new(
+    if let Some(setup) = setup.as_ref().filter(|_| !plan.is_empty()) {
+        plan.steps.splice(0..0, setup.declaration.step.clone());
+        plan.notes.extend(setup.notes.iter().cloned());
+    }
+    let spec = members.map(|members| members.spec);
+    let scope = spec
+        .as_ref()
+        .map(|spec| Scope::cluster(spec))
+        .unwrap_or_default();
+    let mut change = Change::new(
         plan,
         args.change,
         &session.run,
-        scope.unwrap_or_default().and("snapshot-schedule"),
+        scope.and("snapshot-schedule"),
     );
-    let results = Results {
+    if let Some(KeySetup { key, .. }) = &setup {
+        // The key is no step, because a rollback or `undo` must not delete what opens a saved backup.
+        change = change.prepared_by(async { key.write() });
+    }
+    let changed = block_on(change.run_and_report(context, results(only_writes), output))??;
+    if let Some(spec) = spec.filter(|_| !args.change.dry_run) {
+        remember_keys(&spec, session);
+    }
+    if let Changed::Applied(_) = changed {
+        setup
+            .iter()
+            .for_each(|setup| output.note(setup.key.advice()));
+        output.note(format!("Next: {}", next_commands(&hosts)));
+    }
+    Ok(ExitCode::Done)
+}
+
+fn results(only_writes: bool) -> Results<'static> {
+    Results {
         done: if only_writes {
             "The files of the schedule are written."
         } else {
             "The schedule is installed."
         },
         unneeded: "the schedule is in place already",
-    };
-    if let Changed::Applied(_) = block_on(change.run_and_report(context, results, output))?? {
-        output.note(format!("Next: {}", next_commands(&hosts)));
     }
-    Ok(ExitCode::Done)
 }

@@ -12,7 +12,6 @@ use etcdha_formats::snapshot::schedule::Cadence;
 use etcdha_model::{SnapshotLocation, TimeOfDay, parse_duration};
 use etcdha_planner::commands::schedule::{JobAccess, JobSettings, default_jitter};
 use etcdha_workflow::snapshot::files::FileSources;
-use jiff::Timestamp;
 
 use crate::cli::args::EtcdArgs;
 use crate::cli::change::StateArgs;
@@ -20,9 +19,12 @@ use crate::cli::error::CliError;
 use crate::cli::session::Session;
 use crate::cli::snapshot::pack_args::PackArgs;
 use crate::cli::snapshot::prune::KeepArgs;
-use crate::cli::snapshot::save::file_sources;
+use crate::cli::snapshot::save::{file_sources, request_for};
 use crate::cli::snapshot::store_args::{StoreArgs, location_parser};
 use crate::cli::{cluster_source, etcd};
+
+/// The flags that `install` has always written into a job, even with their default values.
+const WRITTEN_BY_INSTALL: [&str; 4] = ["every", "at", "jitter", "timeout"];
 
 /// The arguments of a job that runs.
 #[derive(Args, Clone, Debug)]
@@ -177,11 +179,18 @@ impl JobArgs {
             Some(_) => self.store.completed(session, self.places()),
             None => self.store.clone(),
         };
+        // `install` has decided on the encryption already, and the jobs of earlier releases must go on.
+        let is_set = |flag: &&str| session.run.request().has_option(flag);
+        let encoding = if WRITTEN_BY_INSTALL.iter().all(is_set) {
+            self.pack.packing()?
+        } else {
+            let declared = spec.as_ref().and_then(|it| it.backup.as_ref());
+            self.pack.packing_for(self.places(), declared)?
+        };
+        // The trailing slash makes it a directory, whether or not it exists.
+        let usual = request_for(spec.as_ref(), self.place.join(""), encoding, session)?;
         let request = SaveRequest {
-            // The trailing slash makes it a directory, whether or not it exists.
-            location: self.place.join(""),
             copies: self.to.clone(),
-            encoding: self.pack.packing()?,
             hosts: FileSources {
                 carried: self.carried_files.clone(),
                 ..file_sources(spec.as_ref(), session)?
@@ -190,11 +199,10 @@ impl JobArgs {
             scratch: self.pack.scratch.clone(),
             spares_etcd: true,
             store: store.access(self.places())?.map(S3Access::unattended),
-            endpoint: None,
-            cluster_name: spec
-                .map(|it| it.spec.name)
-                .or(cluster_name.map(str::to_owned)),
-            now: Timestamp::now(),
+            cluster_name: cluster_name
+                .map(str::to_owned)
+                .or(usual.cluster_name.clone()),
+            ..usual
         };
         Ok((access, request))
     }
@@ -225,9 +233,9 @@ mod tests {
             --endpoints https://10.0.0.11:2379,https://10.0.0.12:2379 --cacert /ca --cert /c --key /k \
             --timeout 1500ms --s3-endpoint https://s3.example --s3-region r --s3-style host \
             --s3-ca /s3ca --s3-credentials /s3 --carried-files /f.tar";
-        // Not passed on: a secret is refused, recipients are inlined, and the job uses its host's
-        // state directory.
-        let apart = ["user", "recipients-file", "state-dir"];
+        // Not passed on: a secret is refused, recipients are inlined, an installed job needs no
+        // permission to go without them, and it uses its host's state directory.
+        let apart = ["user", "recipients-file", "unencrypted", "state-dir"];
         let command = Line::command();
         for flag in command.get_arguments().filter_map(clap::Arg::get_long) {
             let is_tested = line.contains(&format!("--{flag} "));

@@ -1,5 +1,6 @@
 //! `etcdha snapshot schedule`: one file per subcommand.
 
+mod backup_key;
 mod follow;
 mod hosts;
 mod install;

@@ -57,7 +57,7 @@ const UPLOAD_AGE: SignedDuration = SignedDuration::from_hours(24);
 #[command(verbatim_doc_comment)]
 pub(super) struct RunArgs {
     #[command(flatten)]
-    job: JobArgs,
+    pub(super) job: JobArgs,
 
     /// Take one snapshot now and exit; for timers and CronJobs
     #[arg(long, conflicts_with = "metrics_listen", help_heading = "When")]
@@ -102,7 +102,12 @@ impl RunArgs {
             return Ok(());
         };
         // Runs fail while etcd is down, and what was saved before matters most when it is back.
-        let (last_saved, before_empty_start) = match (saved, last_run(path)) {
+        let previous = last_run(path);
+        let is_signed = match saved {
+            Some(saved) => !saved.record.signatures.is_empty(),
+            None => previous.as_ref().is_some_and(|it| it.is_signed),
+        };
+        let (last_saved, before_empty_start) = match (saved, previous) {
             (None, Some(previous)) => (previous.last_saved, previous.before_empty_start),
             (saved, _) => (
                 saved.map(|saved| Box::new(Evidence::of_record(&saved.record))),
@@ -112,6 +117,7 @@ impl RunArgs {
         let run = LastRun {
             last_saved,
             before_empty_start,
+            is_signed,
             finished_at: Timestamp::now(),
             duration_seconds: took.as_secs(),
             every_seconds: self.job.every.as_secs(),

@@ -31,6 +31,9 @@ pub struct LastRun {
     /// Whether the snapshot, or a copy of it, is stored off the cluster's hosts, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_elsewhere: Option<bool>,
+    /// Whether the last snapshot that the job has saved is signed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_signed: bool,
     /// The last snapshot that this run or an earlier one has saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_saved: Option<Box<Evidence>>,
@@ -86,6 +89,7 @@ mod tests {
             let run = LastRun {
                 finished_at, duration_seconds, every_seconds, jitter_seconds, snapshot, error,
                 files: None, is_elsewhere: None, last_saved: None, before_empty_start: None,
+                is_signed: true,
             };
             prop_assert!(!run.is_overdue(finished_at));
             prop_assert_eq!(LastRun::parse(run.to_json().as_bytes()).unwrap(), run);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::GOOD;
-use crate::ClusterSpec;
+use crate::{ClusterSpec, KeepSpec};
 
 const RECIPIENT: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 
@@ -16,7 +16,8 @@ fn a_backup_is_rendered_as_it_was_read_and_its_files_are_beside_the_cluster_file
          endpoint: 'https://[fd00::1]:9000', style: host, ca: s3.crt, credentials: ./s3}}}}"
     );
     let mut spec = None;
-    for section in ["{location: /var/backups/etcd}", &full] {
+    let bare = "{location: s3://backups/prod, unencrypted: true, keep: {last: 0}}";
+    for section in ["{location: /var/backups/etcd}", bare, &full] {
         let read = ClusterSpec::parse(&format!("{GOOD}backup: {section}\n")).unwrap();
         for text in [read.spec.render(), read.spec.render_short()] {
             assert_eq!(ClusterSpec::parse(&text).unwrap().spec, read.spec, "{text}");
@@ -67,4 +68,16 @@ fn each_wrong_value_gets_one_error_on_its_line() {
     }
     let error = ClusterSpec::parse(&format!("{GOOD}backup: {{every: 1h}}\n")).unwrap_err();
     assert!(error.to_string().ends_with("backup.location is missing"));
+}
+
+#[test]
+fn a_section_without_a_rule_has_the_usual_retention() {
+    let read = |keep: &str| {
+        let text = format!("{GOOD}backup: {{location: /var/backups/etcd{keep}}}\n");
+        let spec = ClusterSpec::parse(&text).unwrap().spec;
+        (spec.names_retention(), spec.backup.unwrap().keep)
+    };
+    assert_eq!(read(""), (false, KeepSpec::USUAL));
+    assert_eq!(read(", keep: {}"), (false, KeepSpec::USUAL));
+    assert_eq!(read(", keep: {last: 0}"), (true, KeepSpec::default()));
 }

@@ -71,6 +71,7 @@ fn install(spec: &ClusterSpec, backup: &BackupSpec, jobs: &BackupJobs) -> Result
     let mut chosen = spec.backup_hosts();
     chosen.retain(|member| jobs.hosts.iter().any(|host| host.name == member.name));
     let declared = ScheduleRequest::declared(backup).map_err(refusal)?;
+    let declared = declared.with_default_retention(spec.names_retention(), jobs);
     let requests = declared.for_members(spec, &chosen, jobs).map_err(refusal)?;
     let mut plan = schedule::plan(&with_state(requests, jobs).map_err(refusal)?, WAIT)?;
     if !plan.is_empty() {

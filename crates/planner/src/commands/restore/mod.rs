@@ -9,5 +9,6 @@ mod disk;
 pub mod lost_files;
 pub mod member;
 pub mod old_master;
+pub mod origin;
 pub mod rebuild;
 pub mod snapshot_notes;

@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use etcdha_formats::snapshot::Retention;
 use etcdha_formats::snapshot::packing::PackOptions;
 use etcdha_inventory::node_setup::{BackupJobs, JobHost};
 use etcdha_manifest::snapshot_job::is_declared;
+use etcdha_model::request::SnapshotRequest;
 use etcdha_model::{BackupSpec, ClusterSpec, MemberSpec, file_text};
 use etcdha_steps::Step;
 
 use super::host_files::ScheduleError;
 use super::install::{JobFile, SERVICE};
-use super::job::{JobAccess, JobSettings, default_jitter};
+use super::job::{JobAccess, JobSettings, default_jitter, retention};
 use super::remove::removal_from_leaving;
 use super::request::{ENVIRONMENT_FILE, METRICS_LISTEN, ScheduleRequest};
 
@@ -23,13 +23,17 @@ impl ScheduleRequest {
     /// Returns the schedule that a cluster file declares.
     ///
     /// # Errors
-    /// A recipient can't be encrypted to.
+    /// A recipient can't be encrypted to, or a store would get the data unencrypted and unasked.
     pub fn declared(backup: &BackupSpec) -> Result<Self, ScheduleError> {
-        let recipients = backup.recipients.iter().map(|text| text.parse());
-        let recipients = recipients.collect::<Result<Vec<_>, _>>();
-        let recipients = recipients
-            .map_err(|error| ScheduleError::Invalid(format!("backup.recipients: {error}")))?;
-        let (every, keep) = (backup.every.duration(), backup.keep);
+        let store = backup.locations().find(|it| it.path().is_none());
+        if let Some(store) = store.filter(|_| backup.recipients.is_empty() && !backup.unencrypted) {
+            return Err(ScheduleError::Invalid(format!(
+                "the backups would go to {store} unencrypted. To encrypt them, run {}. To accept \
+                 that, set backup.unencrypted: true",
+                SnapshotRequest::EncryptBackups
+            )));
+        }
+        let every = backup.every.duration();
         let job = JobSettings {
             place: backup.location.clone(),
             copies: backup.copies.clone(),
@@ -37,16 +41,8 @@ impl ScheduleRequest {
             at: backup.at,
             jitter: default_jitter(every),
             metrics_file: backup.metrics_file.clone(),
-            retention: Retention {
-                last: keep.last,
-                hourly: keep.hourly,
-                daily: keep.daily,
-                weekly: keep.weekly,
-            },
-            encoding: PackOptions {
-                compression: backup.compress,
-                recipients,
-            },
+            retention: retention(backup.keep),
+            encoding: declared_encoding(backup)?,
             scratch: backup.scratch.clone(),
             config: None,
             etcd: JobAccess {
@@ -74,6 +70,20 @@ impl ScheduleRequest {
             is_declared: true,
         })
     }
+}
+
+/// Returns the compression and the recipients that a cluster file declares.
+///
+/// # Errors
+/// A recipient can't be encrypted to.
+pub fn declared_encoding(backup: &BackupSpec) -> Result<PackOptions, ScheduleError> {
+    let recipients = backup.recipients.iter().map(|text| text.parse());
+    let recipients = recipients.collect::<Result<Vec<_>, _>>();
+    Ok(PackOptions {
+        compression: backup.compress,
+        recipients: recipients
+            .map_err(|error| ScheduleError::Invalid(format!("backup.recipients: {error}")))?,
+    })
 }
 
 /// Plans the removal of the declared schedule from the hosts that should no longer have it. An

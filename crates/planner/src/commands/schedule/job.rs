@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use etcdha_formats::snapshot::Retention;
 use etcdha_formats::snapshot::packing::PackOptions;
-use etcdha_model::{AddressingStyle, Cadence, ClientUrl, SnapshotLocation, StoreSpec, TimeOfDay};
+use etcdha_model::{
+    AddressingStyle, Cadence, ClientUrl, KeepSpec, SnapshotLocation, StoreSpec, TimeOfDay,
+};
 
 use super::host_files::ScheduleError;
 
@@ -47,6 +49,15 @@ pub struct JobAccess {
 /// Returns the longest random delay for an interval, unless the operator names one.
 pub fn default_jitter(every: Duration) -> Duration {
     Duration::from_secs(300).min(every / 2)
+}
+
+pub(super) fn retention(keep: KeepSpec) -> Retention {
+    Retention {
+        last: keep.last,
+        hourly: keep.hourly,
+        daily: keep.daily,
+        weekly: keep.weekly,
+    }
 }
 
 impl JobSettings {

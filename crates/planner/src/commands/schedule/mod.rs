@@ -23,7 +23,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use declared::plan_leftovers;
+pub use declared::{declared_encoding, plan_leftovers};
 pub use host_files::{COPIED_NAMES, COPIES, ScheduleError, carried_path, is_carried};
 pub use install::{
     FOLLOWER, InstallRequest, JobFile, PACKAGED_UNITS, POD, SERVICE, ScheduleHost, TIMER,

@@ -9,17 +9,18 @@ use std::path::PathBuf;
 
 use etcdha_formats::snapshot::schedule::Share;
 use etcdha_inventory::node_setup::{BackupJobs, JobHost};
-use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
+use etcdha_manifest::snapshot_job::{SnapshotJob, is_ours, status_file};
 use etcdha_model::host::HOST_STATE;
 use etcdha_model::{
-    ClusterSpec, MemberSpec, NodeName, ResourceList, Scheme, Sha256, SnapshotLocation,
+    ClusterSpec, KeepSpec, MemberSpec, NodeName, ResourceList, Scheme, Sha256, SnapshotLocation,
+    file_text,
 };
 
 use super::host_files::{
     COPIED_NAMES, HostFiles, ScheduleError, absolute, job_host, refused, tls_candidates,
 };
 use super::install::{Follower, InstallRequest, JobFile};
-use super::job::JobSettings;
+use super::job::{JobSettings, retention};
 
 /// The file with a unit's variables, unless another is named.
 pub const ENVIRONMENT_FILE: &str = "/etc/etcdha/snapshot.env";
@@ -61,6 +62,26 @@ struct Member<'a> {
 }
 
 impl ScheduleRequest {
+    /// Gives the schedule the usual retention, unless the operator has named one. If a host has this
+    /// schedule without any, it stays without, so that no snapshot is deleted unasked.
+    #[must_use]
+    pub fn with_default_retention(mut self, is_named: bool, jobs: &BackupJobs) -> Self {
+        if is_named {
+            return self;
+        }
+        let keeps_all = |host: &JobHost| {
+            let path = self.directory.join(self.file.names()[0]);
+            let installed = file_text(host.services.contents(&path).unwrap_or_default());
+            is_ours(&installed) && !installed.contains("--keep-")
+        };
+        self.job.retention = retention(if jobs.hosts.iter().any(keeps_all) {
+            KeepSpec::default()
+        } else {
+            KeepSpec::USUAL
+        });
+        self
+    }
+
     /// Returns what this machine gets as a host outside the cluster.
     ///
     /// # Errors
@@ -307,10 +328,26 @@ impl ScheduleRequest {
             SnapshotLocation::Path(path) => format!("{} on the job's own host", path.display()),
             SnapshotLocation::Object(_) => place.to_string(),
         });
-        format!(
+        let rules = self.job.retention;
+        let rules = [
+            (rules.last, "last"),
+            (rules.hourly, "hourly"),
+            (rules.daily, "daily"),
+            (rules.weekly, "weekly"),
+        ];
+        let rules = rules.iter().filter(|(count, _)| *count > 0);
+        let rules = Vec::from_iter(rules.map(|(count, rule)| format!("{count} {rule}")));
+        let mut text = format!(
             "Snapshots are saved to {}.",
             Vec::from_iter(places).join(" and ")
-        )
+        );
+        if !rules.is_empty() {
+            text += &format!(
+                " Older ones there are deleted, except for: {}.",
+                rules.join(", ")
+            );
+        }
+        text
     }
 
     /// Returns what the operator should know about these settings before they are installed.
@@ -335,8 +372,8 @@ impl ScheduleRequest {
         }
         warnings.extend(match self.file {
             _ if job.encoding.recipients.is_empty() => Some(format!(
-                "Without {recipient}, the backups lack the CAs, keys and manifests, so they can't \
-                 bring back a cluster that has lost all masters."
+                "Without {recipient}, the backups are unencrypted. They lack the CAs, keys and \
+                 manifests, so they can't bring back a cluster that has lost all masters."
             )),
             JobFile::Systemd => None,
             JobFile::StaticPod => Some(

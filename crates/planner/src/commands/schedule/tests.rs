@@ -96,6 +96,7 @@ fn last_run(error: Option<&str>) -> LastRun {
         error: error.map(str::to_owned),
         files: None,
         is_elsewhere: None,
+        is_signed: false,
         last_saved: None,
         before_empty_start: None,
     }

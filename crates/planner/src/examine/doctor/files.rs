@@ -187,7 +187,9 @@ Chore::PutBack => repair.after(format!("on {name}, put your own copy of {path} b
         }
         Chore::SaveData => {
             let file = "rescued.db".to_owned();
-            let restore = WorkflowRequest::restore(Backup::in_file(&file), &["--replace-running"]);
+            let mut saved = Backup::in_file(&file);
+            saved.needs_identity = spec.backup.iter().any(|it| !it.recipients.is_empty());
+            let restore = WorkflowRequest::restore(saved, &["--replace-running"]);
             Fix::request(SnapshotRequest::Save(file))
                 .when(format!("now, and before anything restarts etcd on {name}"))
                 .followed_by(restore)

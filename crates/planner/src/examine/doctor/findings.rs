@@ -301,7 +301,13 @@ impl Examination {
                 .as_ref()
                 .is_some_and(|it| it.backup.is_some());
             let finding = Finding::new(FindingId::NoSchedule, "no snapshot schedule was found");
-            self.add(finding.with_request(SnapshotRequest::InstallSchedule { is_declared }));
+            self.add(
+                finding.with_request(if schedules::survival::lacks_recipient(inventory) {
+                    SnapshotRequest::EncryptBackups
+                } else {
+                    SnapshotRequest::InstallSchedule { is_declared }
+                }),
+            );
         }
         self.findings.extend(found.problems);
         self.findings.extend(found.notes);

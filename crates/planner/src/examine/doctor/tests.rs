@@ -272,7 +272,7 @@ fn sound_data_is_not_offered_for_replacement_once_the_cause_is_known() {
         severity: etcdha_model::Severity::Warning,
         location: etcdha_examples::name(3),
         message: "data is there, and no etcd runs".to_owned(),
-        fix: "etcdha recover rescued.db".to_owned(),
+        fix: "etcdha recover".to_owned(),
     };
     inventory.host_check = Fact::Known(NodeCheckReport {
         nodes: Vec::new(),

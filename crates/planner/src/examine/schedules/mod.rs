@@ -198,6 +198,7 @@ mod tests {
             error: error.map(str::to_owned),
             files: None,
             is_elsewhere: None,
+            is_signed: false,
             last_saved: None,
             before_empty_start: None,
         }

@@ -39,6 +39,18 @@ pub(crate) fn judge(
     );
     let finding = Finding::new(FindingId::BackupInsufficient, message);
     let is_declared = declared.is_some_and(|it| it.backup.is_some());
+    if run.files.is_none() && lacks_recipient(inventory) {
+        let finding = finding.with_request(SnapshotRequest::EncryptBackups);
+        // An earlier release has installed this job, so nobody has agreed to clear text in a store.
+        let mut backup = declared.iter().flat_map(|it| &it.backup);
+        let leaks =
+            backup.any(|it| !it.unencrypted && it.locations().any(|to| to.path().is_none()));
+        return Some(Err(if leaks {
+            finding.with_danger(Danger::Warning)
+        } else {
+            finding
+        }));
+    }
     let finding = finding.with_fix(advice(host, run, is_on_host, is_declared));
     // Whoever has chosen a recipient and a place off the hosts relies on such a backup.
     Some(Err(if run.files.is_some() && !is_on_host {
@@ -48,19 +60,30 @@ pub(crate) fn judge(
     }))
 }
 
+/// Returns true if there is a cluster file, and it declares no recipient.
+pub(crate) fn lacks_recipient(inventory: &Inventory) -> bool {
+    // A cluster that was read from a host has no written keys.
+    let file = inventory
+        .declared
+        .as_ref()
+        .filter(|it| it.written.get("kind").is_some());
+    file.is_some_and(|it| it.backup.as_ref().is_none_or(|it| it.recipients.is_empty()))
+}
+
 fn advice(host: &str, run: &LastRun, is_on_host: bool, is_declared: bool) -> String {
-    let (recipient, location, install) = if is_declared {
-        let recipient = "add its recipient to backup.recipients";
+    let (location, install) = if is_declared {
         let location = "set backup.location or backup.copies to s3://BUCKET/PREFIX";
-        (recipient, location, format!("run {INSTALL_DECLARED}"))
+        (location, format!("run {INSTALL_DECLARED}"))
     } else {
-        let recipient = "give the schedule its recipient with --recipient";
         let location = "give the schedule a copy with --to s3://BUCKET/PREFIX";
-        (recipient, location, "install the schedule again".to_owned())
+        (location, "install the schedule again".to_owned())
     };
+    let recipient = "give the schedule its recipient with --recipient";
     let make_key = format!("make a key with {}", SnapshotRequest::MakeKey);
     let mut steps = Vec::new();
     match &run.files {
+        // The cluster file has the recipient already.
+        None if is_declared => {}
         None => steps.extend([make_key.as_str(), recipient]),
         Some(files) if !files.missing.is_empty() => steps.push("put what it lacks on the hosts"),
         Some(_) => {}
@@ -105,6 +128,7 @@ mod tests {
                 snapshot: Some("/var/backups/etcd/a.db".into()),
                 error: None,
                 is_elsewhere: key.map(|_| true),
+                is_signed: false,
                 last_saved: None,
                 before_empty_start: None,
                 files: key.map(|key| RecordedFiles {
@@ -128,5 +152,23 @@ mod tests {
             advice.contains("keygen") && advice.contains("--to s3://"),
             "{advice}"
         );
+
+        for (more, danger) in [
+            ("", Danger::Warning),
+            (", unencrypted: true", Danger::Notice),
+        ] {
+            let text = format!(
+                "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+                 etcd: {{version: 3.5.30}}\nmembers: [{{name: m1, address: 10.0.0.11}}]\n\
+                 backup: {{location: s3://etcd/prod{more}}}\n"
+            );
+            let inventory = Inventory {
+                declared: Some(etcdha_model::ClusterSpec::parse(&text).unwrap().spec),
+                ..Inventory::default()
+            };
+            let finding = judge(&[run(None)], &inventory).unwrap().unwrap_err();
+            assert_eq!(finding.danger, danger);
+            assert!(finding.advice().unwrap().contains("--backup-key"));
+        }
     }
 }

@@ -111,12 +111,7 @@ fn a_quorum_that_entries_without_a_process_have_taken_needs_a_recovery() {
     let advice = ClusterStatus::of(&with_raft(view, &Value::Null))
         .unwrap()
         .advice();
-    assert!(
-        advice
-            .unwrap()
-            .to_string()
-            .ends_with("etcdha recover rescued.db")
-    );
+    assert!(advice.unwrap().to_string().ends_with("etcdha recover"));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use etcdha_backup::{FILE_PREFIX, HostReader};
+use etcdha_formats::snapshot::RecordedSignature;
 use etcdha_formats::snapshot::packing::Recipient;
 use etcdha_formats::snapshot::saved_files::{
     FilePurpose, MissingFile, Origin, SavedFile, SavedFiles, SavedHost, is_plain_path,
@@ -13,13 +14,14 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, parallel_map, program, stat, transfer};
 use etcdha_inventory::EtcdSetup;
-use etcdha_inventory::backup_files::signer_in;
+use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, signer_in};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::etcd::{MemberInfo, MemberView};
-use etcdha_model::{MemberSpec, ServiceSpec, Sha256, bytes, hex};
+use etcdha_model::{MemberSpec, PkiSpec, ServiceSpec, Sha256, bytes, hex};
 
 use super::host::{etcd_setup, of_master, of_member, pod_of};
 use super::place::has_local_address;
+use super::sign::{SigningCa, sign_with_each};
 use crate::Cluster;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::files::operator_node;
@@ -47,10 +49,39 @@ impl Listed {
         Self { host, sources }
     }
 
-    fn peer_ca_key(&self) -> Option<HostPath> {
-        let key = self.host.peer_ca_key.as_ref()?;
+    fn source_of(&self, path: &Path) -> Option<HostPath> {
         let mut files = self.host.files.iter().zip(&self.sources);
-        files.find_map(|(file, source)| (file.path == *key).then(|| source.clone()))
+        files.find_map(|(file, source)| (file.path == path).then(|| source.clone()))
+    }
+
+    fn peer_ca_key(&self) -> Option<HostPath> {
+        self.source_of(self.host.peer_ca_key.as_ref()?)
+    }
+
+    /// Returns the CAs of etcd and of Kubernetes, as far as the host has their keys.
+    fn signing_cas(&self) -> impl Iterator<Item = SigningCa> {
+        let etcd = self
+            .host
+            .etcd_ca
+            .clone()
+            .map(|paths| (SavedFiles::ETCD_SIGNER, paths));
+        // A master's own certificate is in the directory of its CA.
+        let mut paths = self.host.files.iter().map(|file| &file.path);
+        let kubernetes = paths
+            .find(|path| path.ends_with("apiserver.crt"))
+            .map(|path| {
+                let paths = ["ca.crt", "ca.key"].map(|name| path.with_file_name(name));
+                (KUBERNETES_SIGNER, paths)
+            });
+        etcd.into_iter()
+            .chain(kubernetes)
+            .filter_map(|(name, [certificate, key])| {
+                Some(SigningCa {
+                    name,
+                    certificate: self.source_of(&certificate)?,
+                    key: self.source_of(&key)?,
+                })
+            })
     }
 
     /// A file that can't be read, or does not fit, is recorded as missing.
@@ -154,13 +185,21 @@ pub(crate) struct CarriedFiles {
 
 impl CarriedFiles {
     /// Lists the files. A job that reads a master itself needs no copy of one: that would only be
-    /// outdated by each renewal and upgrade.
+    /// outdated by each renewal and upgrade. `edited` has the text that the cluster file is about to get.
     pub(crate) fn list(
         sources: &FileSources,
         recipients: &[Recipient],
         reads_master: bool,
+        edited: Option<&Path>,
     ) -> Self {
         let mut listed = list(sources, None);
+        // The cluster file is the first of the operator's files.
+        let cluster_file = listed
+            .get_mut(&Origin::Operator)
+            .and_then(|it| it.sources.first_mut());
+        if let Some((source, edited)) = cluster_file.zip(edited) {
+            *source = edited.into();
+        }
         let recipients: Vec<_> = recipients.iter().map(ToString::to_string).collect();
         let mut digest = Sha256::default();
         digest.update(recipients.join(","));
@@ -358,6 +397,22 @@ impl FileSources {
 impl HostReader for FileSources {
     fn collect_files(&self, members: &[MemberInfo], recipients: &[Recipient]) -> SavedFiles {
         collect(self, Some(members), recipients)
+    }
+
+    fn sign(&self, members: &[MemberInfo], statement: &str) -> Vec<RecordedSignature> {
+        let listed = list(self, Some(members));
+        // The members' own keys come first, as for a restore.
+        let mut cas = Vec::from_iter(listed.values().rev().flat_map(Listed::signing_cas));
+        if cas.is_empty() && self.carried.is_some() {
+            // A static pod sees no manifest, but it has the directory of its certificates.
+            let directory = HostPath::from(PkiSpec::KUBEADM_DIR).join("etcd");
+            cas.push(SigningCa {
+                name: SavedFiles::ETCD_SIGNER,
+                certificate: directory.join("ca.crt"),
+                key: directory.join("ca.key"),
+            });
+        }
+        sign_with_each(&cas, statement)
     }
 
     fn files_in_use(&self) -> BTreeMap<String, String> {

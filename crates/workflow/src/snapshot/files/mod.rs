@@ -10,6 +10,7 @@ mod extract;
 mod host;
 mod open;
 mod place;
+mod sign;
 
 pub(super) use collect::CarriedFiles;
 pub use collect::{FileSources, collect, trust_in_use};

@@ -53,7 +53,9 @@ pub async fn open(
             contents.insert((*origin, file.path.clone()), Zeroizing::new(plain));
         }
     }
-    Ok(Some(OpenedFiles::new(saved, contents)))
+    let mut opened = OpenedFiles::new(saved, contents);
+    opened.records = vec![recorded.and(source.record.as_deref()).cloned()];
+    Ok(Some(opened))
 }
 
 async fn fetch(

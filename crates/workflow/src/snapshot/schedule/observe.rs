@@ -7,7 +7,8 @@ use etcdha_clients::s3::S3Credentials;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::node::check::listeners;
-use etcdha_host::{parallel_map, stat, systemd};
+use etcdha_host::scratch_dir::ScratchDir;
+use etcdha_host::{parallel_map, scratch, stat, systemd};
 use etcdha_inventory::node_setup::{BackupJobs, CarriedArchive, JobHost, Services};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::snapshot_job::STATUS_DIR;
@@ -34,6 +35,31 @@ pub fn observe_members(
     schedule: &ScheduleRequest,
     spec: &Cluster,
     cluster_file: &Path,
+    chosen: &[&MemberSpec],
+) -> Result<BackupJobs, FileError> {
+    observe_with_files(schedule, spec, (cluster_file, None), chosen)
+}
+
+/// Like [`observe_members`], for a plan that first gives the cluster file this text.
+///
+/// # Errors
+/// As [`observe_members`].
+pub fn observe_members_after_edit(
+    schedule: &ScheduleRequest,
+    spec: &Cluster,
+    (cluster_file, text): (&Path, &str),
+    chosen: &[&MemberSpec],
+) -> Result<BackupJobs, FileError> {
+    let directory = ScratchDir::begin(&scratch::directory(None, cluster_file)?, "etcdha-file")?;
+    let edited = directory.path().join("etcdha.yaml");
+    files::write_new(&edited, text.as_bytes(), 0o600)?;
+    observe_with_files(schedule, spec, (cluster_file, Some(&edited)), chosen)
+}
+
+fn observe_with_files(
+    schedule: &ScheduleRequest,
+    spec: &Cluster,
+    cluster_file: (&Path, Option<&Path>),
     chosen: &[&MemberSpec],
 ) -> Result<BackupJobs, FileError> {
     let mut jobs = observe_bare_hosts(schedule, spec, chosen)?;
@@ -273,7 +299,7 @@ fn credentials_problem(schedule: &ScheduleRequest) -> Result<Option<String>, Fil
 fn carried(
     schedule: &ScheduleRequest,
     spec: &Cluster,
-    cluster_file: &Path,
+    (cluster_file, edited): (&Path, Option<&Path>),
     chosen: &[&MemberSpec],
     hosts: &[JobHost],
 ) -> Result<CarriedArchive, FileError> {
@@ -289,7 +315,12 @@ fn carried(
         cluster: Some((spec.for_inspection(), cluster_file.to_owned())),
         carried: None,
     };
-    let listed = CarriedFiles::list(&sources, &schedule.job.encoding.recipients, reads_master);
+    let listed = CarriedFiles::list(
+        &sources,
+        &schedule.job.encoding.recipients,
+        reads_master,
+        edited,
+    );
     let path = carried_path(&listed.digest);
     if hosts
         .iter()

@@ -115,7 +115,7 @@ fn a_member_that_was_replaced_since_the_restore_has_lost_nothing() {
     assert!(refusal.fix.ends_with("then etcdha member replace m3"));
     observed.members[0].data.as_mut().unwrap().has_member = false;
     let refusal = plan(&request, &observed).unwrap_err();
-    assert!(refusal.fix.ends_with("etcdha recover rescued.db"));
+    assert!(refusal.fix.ends_with("etcdha recover"));
 }
 
 /// The nodes whose logs are compared after the stop, and the writes that are known.

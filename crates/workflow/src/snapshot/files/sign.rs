@@ -1,0 +1,44 @@
+//! Signs a backup with the keys of the cluster's CAs, each on the host that has it.
+
+use etcdha_engine::parse_key;
+use etcdha_formats::snapshot::RecordedSignature;
+use etcdha_host::client_key::KeyFile;
+use etcdha_host::{HostPath, files};
+use etcdha_inventory::backup_files::{key_id, sign};
+
+use crate::snapshot::known_keys::keys_in;
+
+/// The files of a CA.
+pub(super) struct SigningCa {
+    /// Its purpose.
+    pub(super) name: &'static str,
+    pub(super) certificate: HostPath,
+    pub(super) key: HostPath,
+}
+
+/// Returns one signature for each purpose, by the first of its keys that can be used. A backup
+/// without one is better than none, so a key that needs a passphrase is skipped.
+pub(super) fn sign_with_each(cas: &[SigningCa], statement: &str) -> Vec<RecordedSignature> {
+    let mut signatures = Vec::<RecordedSignature>::new();
+    for ca in cas {
+        if signatures.iter().all(|it| it.signer != ca.name) {
+            match sign_with(ca, statement) {
+                Ok(signature) => signatures.push(signature),
+                Err(error) => tracing::debug!(key = %ca.key, %error, "it does not sign the backup"),
+            }
+        }
+    }
+    signatures
+}
+
+fn sign_with(
+    ca: &SigningCa,
+    statement: &str,
+) -> Result<RecordedSignature, Box<dyn std::error::Error>> {
+    let key = parse_key(&KeyFile::read(&ca.key)?, None)?;
+    // The signature of a stray key would make a good backup look forged.
+    if !keys_in(&files::read(&ca.certificate)?).contains(&key_id(key.public_key_der())) {
+        return Err("it does not belong to its certificate".into());
+    }
+    Ok(sign(statement, ca.name, &key)?)
+}
