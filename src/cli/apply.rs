@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_planner::commands::apply::etcd_only::has_yet_to_make_ca;
+use etcdha_planner::commands::departure::still_held;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
 use etcdha_planner::request::{AddRequest, Inputs, RemoveRequest};
@@ -189,7 +190,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         };
         super::snapshot::remember_keys(&spec, session);
         let access = access()?;
-        let (verdict, warnings) = tokio::join!(
+        let (verdict, mut warnings) = tokio::join!(
             Box::pin(apply::verify(
                 &spec,
                 &access,
@@ -202,6 +203,9 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         if !no_restart {
             verdict.require_restarts_of(&plan);
         }
+        // The plan has said this long ago, and the operator has to act on it afterwards.
+        let held = spec.absent.iter().map(|member| still_held(&spec, member));
+        warnings.extend(held.filter(|warning| plan.notes.contains(warning)));
         let report = ApplyReport {
             first_request: apply::first_request(&spec),
             receipt,

@@ -257,7 +257,7 @@ fn lint_warns_of_files_of_the_store_that_this_machine_lacks() {
 }
 
 #[test]
-fn a_schedule_is_removed_with_its_credentials_and_undo_puts_it_back() {
+fn a_schedule_is_removed_with_every_copy_of_its_credentials() {
     let sandbox = members();
     expect(0, sandbox.run("certs gen m2 --on hosts --yes"));
     sandbox.file("s3.env", "AWS_SECRET_ACCESS_KEY=hush\n");
@@ -265,6 +265,17 @@ fn a_schedule_is_removed_with_its_credentials_and_undo_puts_it_back() {
     let install = "snapshot schedule install /var/backups/etcd --to s3://etcd-backups/prod \
                    --unencrypted --environment-file s3.env --node m1,m2 --yes";
     expect(0, sandbox.run(install));
+    // The hosts keep a backup of the credentials that these replace.
+    sandbox.file("s3.env", "AWS_SECRET_ACCESS_KEY=hush-hush\n");
+    expect(0, sandbox.run(install));
+    let has_credentials = || {
+        let mut grep = Command::new("grep");
+        let grep = grep
+            .args(["-rq", "hush", "m1", "m2"])
+            .current_dir(sandbox.path());
+        grep.status().unwrap().success()
+    };
+    assert!(has_credentials());
     let installed = |node: &str| {
         let files = [
             "etc/systemd/system/etcdha-snapshot.service",
@@ -291,7 +302,10 @@ fn a_schedule_is_removed_with_its_credentials_and_undo_puts_it_back() {
     let again = remove("m1 m2 --yes").all();
     assert!(again.contains("no schedule was found"), "{again}");
 
-    expect(0, sandbox.run("undo --yes"));
+    assert!(!has_credentials());
+
+    expect(3, sandbox.run("undo --yes"));
+    expect(0, sandbox.run(install));
     assert_eq!(["m1", "m2"].map(installed), [3, 3]);
     assert_eq!(sandbox.mode("m2/etc/etcdha/snapshot/environment"), 0o600);
     let plan = remove("--dry-run").all();

@@ -1,4 +1,4 @@
-//! What a cluster has put on a host that is going to be reset.
+//! What a cluster has put on a host that leaves it, or is going to be reset.
 
 use std::path::PathBuf;
 
@@ -17,6 +17,10 @@ pub struct HostToWipe {
     pub node: Option<NodeToWipe>,
     /// The steps that copy the directories with keys which no host that stays has.
     pub last_copies: Vec<KeepDirectory>,
+    /// The files with keys and credentials that no other step deletes, in the order for deleting them.
+    pub secrets: Vec<PathBuf>,
+    /// The private keys that stay, because no other host has them and etcdha can't issue them again.
+    pub kept_keys: Vec<PathBuf>,
 }
 
 #[derive(Clone, Debug)]

@@ -27,8 +27,9 @@ use crate::cli::session::Session;
 ///
 /// First, apiservers that use the member are pointed at the others, and leadership moves away from
 /// it. Then it leaves the cluster, its etcd is stopped, and its manifest and data are set aside on
-/// the host. Nothing is deleted. A removal after which the next failure would stop all writes is
-/// refused. If the host is down, run `etcdha node clean` once it is back.
+/// the host. A host that is no master also loses its backup jobs, the store's credentials and its
+/// keys, unless it has the last copy of one. A removal after which the next failure would stop all
+/// writes is refused. If the host is down, run `etcdha node clean` once it is back.
 ///
 /// Example:
 ///   $ etcdha member remove m2 --dry-run
@@ -131,14 +132,16 @@ impl Report for RemovalReport<'_> {
 /// The advice for a host that could not be reached, and may still have its member's files.
 pub(super) fn clean_later(summary: &RemoveSummary) -> Option<String> {
     let (name, is_skipped) = (&summary.name, summary.host_skipped.is_some());
-    is_skipped.then(|| format!("Once {name} is back: {}", Request::clean(name)))
+    let advice = is_skipped.then(|| format!("Once {name} is back: {}", Request::clean(name)));
+    summary.still_held.clone().or(advice)
 }
 
 pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
-    let phases = vec![Phase::Remove(
-        args.common.removal(&spec, &args.how).for_member(&args.who),
-    )];
+    let mut removal = args.common.removal(&spec, &args.how).for_member(&args.who);
+    // A repair removes a member only to add it again, so its host keeps its keys and jobs.
+    removal.rejoins = session.run.is_by_doctor();
+    let phases = vec![Phase::Remove(removal)];
     let targets = vec![args.who.clone()];
     let plan = async |access: &_| MemberChange::plan(COMMAND, phases, targets, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)

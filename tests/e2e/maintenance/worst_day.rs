@@ -174,12 +174,11 @@ fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
     for command in &commands {
         etcdha(hosts, 0, command);
     }
-    let ca = hosts.host("e1").path(PKI).join("ca");
-    expire(e3, &format!("{PKI}/peer.crt"), &ca);
-    let expired = read(e3, "peer.crt");
     etcdha(hosts, 0, "certs renew --all --yes");
-    assert!(read(e3, "peer.crt")[0].not_after > expired[0].not_after);
-    shell(e3, "test ! -e /var/lib/etcd/member");
+    shell(
+        e3,
+        &format!("test ! -e {PKI}/peer.key; test ! -e /var/lib/etcd/member"),
+    );
     etcdha(hosts, 0, "member add e3 --yes");
     assert_rotated(&cluster, &old);
 }

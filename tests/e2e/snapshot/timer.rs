@@ -119,7 +119,8 @@ fn miss_a_run(host: &Host) {
 async fn the_schedules_of_the_guide_run_and_status_watches_them() {
     let cluster = cluster().await;
     let commands = Guide::read("guides/backups.md").commands("snapshot schedule install");
-    let [declared, to_disks, to_store] = &commands[..] else {
+    // The first one, which makes a key, has its test in signed.rs.
+    let [_, declared, to_disks, to_store] = &commands[..] else {
         panic!("{commands:?}");
     };
     a_job_that_fails_on_one_host_is_installed_nowhere(&cluster, to_disks);
@@ -331,8 +332,17 @@ fn a_failing_schedule_is_removed_and_its_snapshots_stay(cluster: &Masters) {
     assert_eq!(hosts.map(snapshots), before);
     etcdha(cluster, 0, "status");
 
+    // The credentials are gone, so no job comes back without them.
+    etcdha(cluster, 3, "undo --yes");
+    assert!(hosts.into_iter().all(is_removed));
+    etcdha(
+        cluster,
+        0,
+        &format!("snapshot schedule install {BACKUPS} --yes"),
+    );
+    etcdha(cluster, 0, "snapshot schedule remove --yes");
     etcdha(cluster, 0, "undo --yes");
-    assert!(hosts.into_iter().all(timer_is_on) && hosts[0].path(copy).exists());
+    assert!(hosts.into_iter().all(timer_is_on));
 
     // A host that the cluster file no longer has is named as for ssh.
     let file = fs::read_to_string(cluster.file("etcdha.yaml")).unwrap();

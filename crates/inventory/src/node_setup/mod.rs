@@ -50,6 +50,8 @@ pub enum SetupPart {
     Newcomers,
     /// `Inventory::wiping`, for the absent nodes.
     Leaving,
+    /// `Inventory::wiping`, for the absent hosts that have only run etcd.
+    Departed,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -8,6 +8,7 @@ pub mod cert_lifetime;
 mod certificates;
 mod compact;
 mod defrag;
+pub mod departure;
 pub mod enable_tls;
 pub mod frontend;
 pub mod issue;

@@ -231,7 +231,10 @@ impl Simulator {
             Action::SwapData(swap) => restoring::swap(inventory, on, swap),
             Action::ProveRestored(verify) => restoring::mark(inventory, &verify.cluster),
             // These matter only on a host that is being reset.
-            Action::RemoveDir(_) | Action::CleanFrontend(_) | Action::KeepDirectory(_) => {}
+            Action::RemoveDir(_)
+            | Action::CleanFrontend(_)
+            | Action::KeepDirectory(_)
+            | Action::DeleteSecrets(_) => {}
             // These change only what `preparation` and `services` have applied above.
             Action::CopySecret(_)
             | Action::InstallProgram(_)

@@ -48,6 +48,12 @@ pub(super) fn apply(inventory: &mut Inventory, on: &NodeName, action: &Action) {
                 services.files.remove(&file.path);
             }
         }
+        Action::DeleteSecrets(secrets) => {
+            for services in services(setup, on) {
+                let files = &mut services.files;
+                files.retain(|path, _| !secrets.paths.contains(path));
+            }
+        }
         Action::InstallProgram(install) => install_program(setup, on, &install.path),
         Action::InstallService(install) => {
             if let Some(host) = proxy(setup, on) {

@@ -8,6 +8,9 @@ pub(super) fn apply(host: &mut HostToWipe, action: &Action) {
     if let Action::KeepDirectory(kept) = action {
         host.last_copies.retain(|copy| copy != kept);
     }
+    if let Action::DeleteSecrets(deleted) = action {
+        host.secrets.retain(|path| !deleted.paths.contains(path));
+    }
     if let Some(member) = &mut host.member {
         let is_last_service_file = member.service_removals == [action.clone()];
         member.service_removals.retain(|removal| removal != action);

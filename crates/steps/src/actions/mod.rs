@@ -19,6 +19,7 @@ mod copy_from_master;
 mod copy_secret;
 mod defragment;
 mod delete_node;
+mod delete_secrets;
 mod delete_tokens;
 mod disarm;
 mod display;
@@ -147,6 +148,7 @@ pub use copy_from_master::CopyFromMaster;
 pub use copy_secret::CopySecret;
 pub use defragment::Defragment;
 pub use delete_node::DeleteNode;
+pub use delete_secrets::DeleteSecrets;
 pub use delete_tokens::DeleteTokens;
 pub use disarm::Disarm;
 pub use display::{counted, duration, file_name};
@@ -341,6 +343,8 @@ actions! {
     RemoveFile(RemoveFile),
     /// Removes a directory.
     RemoveDir(RemoveDir),
+    /// Deletes keys or credentials for good.
+    DeleteSecrets(DeleteSecrets),
     /// Sets up or removes apiserver load balancing in this machine's kernel.
     SetKernel(SetKernel),
     /// Changes a host's kernel state until its next boot.

@@ -9,7 +9,7 @@ use etcdha_host::{kubeadm, parallel_map};
 use etcdha_inventory::node_setup::{
     BackupJobs, DnsFacts, FrontEnds, KubeletUnit, Server, ServerCertificate, SetupPart,
 };
-use etcdha_inventory::nodes::{AbsentHost, ClusterNodes, NODE_CA, NodeFacts};
+use etcdha_inventory::nodes::{AbsentHost, ClusterNodes, NODE_CA, NodeFacts, is_node};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::systemd::variables;
 use etcdha_model::{NodeName, Role};
@@ -114,6 +114,11 @@ pub(crate) fn add(
         for member in nodes()?.leaving().map(|absent| &absent.member) {
             let host = wipe::observe(request, member, false, certificates_dir, &[])?;
             wiping.insert(member.name.clone(), host);
+        }
+    }
+    if parts.contains(&SetupPart::Departed) {
+        for member in spec.absent.iter().filter(|it| !is_node(it)) {
+            wiping.extend(wipe::departed(request, member)?.map(|it| (member.name.clone(), it)));
         }
     }
     inventory.node_setup = setup;

@@ -16,12 +16,13 @@ use etcdha_planner::commands::schedule::removal_from_leaving;
 use etcdha_steps::{FileExpectation, KUBELET_CONF, Supervisor};
 
 use super::ApplyRequest;
-use crate::certs::last_copies::last_copies;
+use crate::certs::last_copies::{last_copies, staying_hosts};
 use crate::collect::pods::read_component;
 use crate::frontend::{install, proxy};
 use crate::hosts::files::removal;
 use crate::hosts::installed::locate_member;
-use crate::hosts::kubelet;
+use crate::hosts::{identity, kubelet};
+use crate::member::departure;
 use crate::snapshot::schedule::find_installed;
 use crate::{Cluster, ObserveError};
 
@@ -41,6 +42,10 @@ pub(super) fn observe(
     }
     if has_member {
         host.member = member(request, entry)?;
+    } else if !entry.is_worker() {
+        let staying = staying_hosts(spec, entry, leaving);
+        let backup_dir = &request.remove.backup_dir;
+        departure::add_other_secrets(&mut host, &spec.node(entry), &staying, backup_dir)?;
     }
     if is_node(entry) {
         host.node = Some(node(spec, entry, certificates_dir)?);
@@ -51,6 +56,30 @@ pub(super) fn observe(
         .filter_map(|action| wipe::deleted_keys(spec, action));
     host.last_copies = last_copies(spec, entry, leaving, directories)?;
     Ok(host)
+}
+
+/// Reads an absent host that has only run etcd. Returns `None` if it can't be reached, or if its
+/// address has gone to a member.
+pub(super) fn departed(
+    request: &ApplyRequest,
+    entry: &MemberSpec,
+) -> Result<Option<HostToWipe>, ObserveError> {
+    let spec = super::absent::with_member(&request.spec, entry);
+    let is_reused = request
+        .spec
+        .members
+        .iter()
+        .any(|it| it.address == entry.address);
+    if is_reused || identity::ensure(&spec, [entry]).is_err() {
+        return Ok(None);
+    }
+    let backup_dir = &request.remove.backup_dir;
+    Ok(Some(departure::of_former_member(
+        &spec,
+        entry,
+        &[],
+        backup_dir,
+    )?))
 }
 
 /// Reads the member where its etcd really keeps its data.

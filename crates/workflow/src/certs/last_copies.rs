@@ -31,16 +31,62 @@ pub(crate) fn last_copies<'d>(
     leaving: &[MemberSpec],
     directories: impl Iterator<Item = &'d PathBuf>,
 ) -> Result<Vec<KeepDirectory>, FileError> {
-    let staying = || {
-        let others = spec
-            .all_but_workers()
-            .filter(|other| other.name != member.name && !leaving.contains(other));
-        identity::reachable(spec, others)
-    };
+    let staying = || staying_hosts(spec, member, leaving);
     let node = spec.node(member);
     directories
         .filter_map(|directory| plan_copy(&node, directory, staying).transpose())
         .collect()
+}
+
+/// Returns the hosts that are reached, and whose copies of a key outlast `member` and the `leaving`.
+pub(crate) fn staying_hosts(
+    spec: &Cluster,
+    member: &MemberSpec,
+    leaving: &[MemberSpec],
+) -> Vec<Node> {
+    let others = spec
+        .all_but_workers()
+        .filter(|other| other.name != member.name && !leaving.contains(other));
+    identity::reachable(spec, others)
+}
+
+/// Returns true if one of the `staying` hosts has the same file at the same path. A host that can't be
+/// read is not known to have it.
+pub(crate) fn has_copy(node: &Node, path: &Path, staying: &[Node]) -> Result<bool, FileError> {
+    let own = digest(node.path(path))?;
+    let has_same = |other: &Node| digest(other.path(path)).is_ok_and(|found| found == own);
+    Ok(staying.iter().any(has_same))
+}
+
+/// A file with a private key, or with the keys that encrypt Secrets.
+pub(crate) struct KeyFile {
+    pub(crate) path: PathBuf,
+    /// True for the key of a leaf certificate, which can be issued again.
+    pub(crate) is_replaceable: bool,
+}
+
+/// Lists the keys in the backups that single steps have left in `directory`. Its subdirectories are
+/// left out, because they were kept for the sake of a last copy.
+pub(crate) fn keys_in(node: &Node, directory: &Path) -> Result<Vec<KeyFile>, FileError> {
+    let on_host = node.path(directory);
+    if !stat::is_dir(&on_host)? {
+        return Ok(Vec::new());
+    }
+    let mut found = walk(&on_host, &Path::to_owned)?;
+    found.retain(|file| file.path.parent() == Some(&on_host.shown()));
+    let irreplaceable = Vec::from_iter(irreplaceable(&found).map(|file| &file.path));
+    let keys = found.iter().filter_map(|file| {
+        let is_replaceable = !irreplaceable.contains(&&file.path);
+        let has_key = inspect::read(file.contents.as_ref().ok()?)
+            .private_keys()
+            .next()
+            .is_some();
+        (has_key || !is_replaceable).then_some(KeyFile {
+            path: directory.join(file.path.file_name()?),
+            is_replaceable,
+        })
+    });
+    Ok(keys.collect())
 }
 
 fn plan_copy(
@@ -62,11 +108,7 @@ fn plan_copy(
     let staying = staying();
     let mut is_needed = false;
     for key in keys {
-        let path = directory.join(key);
-        let own = digest(node.path(&path))?;
-        // A host that can't be read is not known to have a copy.
-        let has_copy = |other: &Node| digest(other.path(&path)).is_ok_and(|found| found == own);
-        is_needed = is_needed || !staying.iter().any(has_copy);
+        is_needed = is_needed || !has_copy(node, &directory.join(key), &staying)?;
     }
     if !is_needed {
         return Ok(None);

@@ -2,6 +2,7 @@
 
 pub mod add;
 mod declare;
+pub(crate) mod departure;
 pub mod phases;
 mod remove;
 pub mod repoint;

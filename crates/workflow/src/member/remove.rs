@@ -15,6 +15,7 @@ use etcdha_planner::request::{RepointRequest, ServerSelection};
 use etcdha_planner::simulator::{predict, promoted, serving_endpoints};
 use etcdha_steps::Step;
 
+use super::departure;
 use crate::apiserver::nodes::apiservers_using;
 use crate::collect::repointing::{self, unverified_first};
 use crate::collect::{Purpose, Sources, collect};
@@ -36,6 +37,10 @@ pub(crate) async fn observe(
         earlier,
     );
     let leaving = Leaving::find(request, &inventory)?;
+    if let Some(node) = leaving.node.as_ref().filter(|_| leaving.takes_host_along) {
+        let host = departure::of_former_member(&request.spec, node, &[], &request.backup_dir)?;
+        inventory.wiping.insert(node.name.clone(), host);
+    }
     let (_, view) = require_cluster(&inventory)?;
     let mut staying = serving_endpoints(earlier, &request.spec, view);
     staying.retain(|url| {

@@ -134,6 +134,11 @@ impl Run {
         &self.invocation.request
     }
 
+    /// Returns true if `doctor --fix` has started the command, or the run that it resumes.
+    pub fn is_by_doctor(&self) -> bool {
+        self.invocation.is_repair
+    }
+
     /// Begins a run of the same command that keeps its receipts apart.
     pub fn with_state(&self, state: PathBuf) -> Self {
         Self::new(self.invocation.clone(), state)

@@ -26,7 +26,8 @@ use crate::cli::session::Session;
 ///
 /// It removes the systemd units or the static pod, a continuous backup, and the files that
 /// `snapshot schedule install` has copied to the hosts. A host that has left the cluster file is
-/// named as for ssh. Delete a CronJob with kubectl instead. `etcdha undo` puts the schedule back.
+/// named as for ssh. Delete a CronJob with kubectl instead. No copy of the store's credentials
+/// stays on the hosts, so `etcdha undo` puts only a schedule back that had none.
 ///
 /// Examples:
 ///   $ etcdha snapshot schedule remove

@@ -34,6 +34,7 @@
 //!     apiservers that lack a member are repointed instead, while the new apiservers serve.
 //! 18. An apiserver that a killed run has left drained is used again.
 //! 19. Each absent node is drained, loses its member, and is reset. Its successors are there by now.
+//!     A host that has only run etcd loses its backup jobs and its keys.
 //! 20. The components of the control plane restart with the settings of the file, Secrets are
 //!     encrypted, and the members' certificates get the declared names. By now the masters are
 //!     those of the file.
@@ -48,7 +49,7 @@
 
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::node_setup::SetupPart;
-use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes, NodeFacts};
+use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes, NodeFacts, is_node};
 use etcdha_inventory::{Inventory, Part};
 use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, Topology};
@@ -212,6 +213,7 @@ fn departures(
 ) -> (Vec<Work>, Vec<Work>) {
     let mut dead = Vec::new();
     let mut phases = Vec::new();
+    let mut unreached = Vec::new();
     // They leave one at a time, because a master that is cordoned counts as about to fail.
     for absent in absent_nodes {
         let name = &absent.member.name;
@@ -228,6 +230,12 @@ fn departures(
         if absent.has_joined() {
             phases.push(Work::Nodes(Stage::Reset(name.clone())));
         }
+        if absent.host == AbsentHost::Unavailable && (listed.is_some() || absent.listed.is_some()) {
+            unreached.push(name.clone());
+        }
+    }
+    if !unreached.is_empty() || absent_nodes.iter().any(|it| !is_node(&it.member)) {
+        phases.push(Work::Nodes(Stage::Departures(unreached)));
     }
     (dead, phases)
 }

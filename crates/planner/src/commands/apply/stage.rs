@@ -59,6 +59,9 @@ pub enum Stage {
     SpreadDns,
     /// Resets the host of an absent node, and deletes its Node.
     Reset(NodeName),
+    /// Takes jobs and secrets from the absent hosts that have only run etcd, and says what these
+    /// absent nodes keep, which can't be reached.
+    Departures(Vec<NodeName>),
     /// Restarts the components of the control plane with the settings of the file.
     Components,
     /// Lets the apiservers encrypt Secrets, and writes the existing ones again.
@@ -82,6 +85,7 @@ impl Stage {
             Self::Proxy => &[SetupPart::Proxies],
             Self::SpreadDns => &[SetupPart::Dns],
             Self::Reset(_) => &[SetupPart::Leaving],
+            Self::Departures(_) => &[SetupPart::Departed],
             Self::Components | Self::Encryption => &[SetupPart::Components],
             Self::MemberCertificates => &[SetupPart::Certificates],
             Self::Schedule => &[SetupPart::BackupJobs],
@@ -119,6 +123,7 @@ impl Stage {
             Self::RestoreApiservers => "undrain an apiserver",
             Self::Drain(_) => "drain a node",
             Self::Reset(_) => "reset a node",
+            Self::Departures(_) => "take the secrets from former members",
             Self::Components => "apply the control plane's settings",
             Self::Encryption => "encrypt the Secrets",
             Self::MemberCertificates => "add names to etcd's certificates",
@@ -163,6 +168,7 @@ impl Stage {
             Self::RestoreApiservers => of_steps(undrain(nodes()?)),
             Self::Drain(name) => of_steps(Vec::from_iter(absent::drain(request, nodes()?, name))),
             Self::Reset(name) => of_steps(wipe::absent_node(inventory, name)?),
+            Self::Departures(unreached) => wipe::departed_hosts(spec, inventory, unreached),
             Self::MemberCertificates => of_steps(certificates::plan(
                 spec,
                 setup,

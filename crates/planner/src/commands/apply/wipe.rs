@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use etcdha_inventory::Inventory;
+use etcdha_inventory::nodes::is_node;
 use etcdha_inventory::wiping::{HostToWipe, MemberToWipe, NodeToWipe};
 use etcdha_model::{
     ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, PkiLayout, Refusal, RefusalId, Topology,
@@ -14,6 +15,7 @@ use etcdha_steps::{
 };
 
 use super::absent::{delete_node, joined};
+use crate::commands::departure;
 use crate::guards::known::{not_collected, require_nodes};
 
 /// The backup jobs go first, because they would fail from then on. Their snapshots stay.
@@ -23,7 +25,7 @@ pub fn plan(
     host: &HostToWipe,
     wait_seconds: u64,
 ) -> Vec<Action> {
-    let mut actions = host.job_removals.clone();
+    let mut actions = departure::actions(host);
     if let Some(found) = &host.member {
         actions.extend(of_member(spec, member, found, wait_seconds));
     }
@@ -66,6 +68,30 @@ pub(super) fn absent_node(inventory: &Inventory, name: &NodeName) -> Result<Vec<
         .into_iter()
         .map(|action| Step::new(name, action))
         .collect())
+}
+
+/// Plans what the absent hosts give up that have only run etcd. `unreached` are the absent nodes that
+/// leave in this run, and can't be reached.
+pub(super) fn departed_hosts(
+    spec: &ClusterSpec,
+    inventory: &Inventory,
+    unreached: &[NodeName],
+) -> Plan {
+    let mut plan = Plan::default();
+    for member in &spec.absent {
+        let name = &member.name;
+        if unreached.contains(name) {
+            plan.notes.push(departure::still_held(spec, member));
+        }
+        if let Some(host) = inventory.wiping.get(name).filter(|_| !is_node(member)) {
+            let actions = departure::actions(host);
+            let warning = departure::kept_keys(name, host).filter(|_| !actions.is_empty());
+            plan.notes.extend(warning);
+            plan.steps
+                .extend(actions.into_iter().map(|it| Step::new(name, it)));
+        }
+    }
+    plan
 }
 
 /// Plans the wiping of all hosts that were collected for it. They need no running cluster.

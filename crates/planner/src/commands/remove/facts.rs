@@ -1,6 +1,8 @@
 //! Finds the member that is to leave, in the member list, in the cluster file and by its data.
 
-use etcdha_inventory::matching::MatchBy;
+use etcdha_inventory::matching::{MatchBy, is_listed_as};
+use etcdha_inventory::nodes::is_node;
+use etcdha_inventory::wiping::HostToWipe;
 use etcdha_inventory::{Fact, InstalledMember, Inventory, KubernetesView, PendingRemovals};
 use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal};
@@ -22,6 +24,8 @@ pub(crate) struct Facts {
     /// Whether that host holds the CA's key, according to the cluster file.
     pub(crate) holds_ca_key: bool,
     pub(crate) kubernetes: Fact<KubernetesView>,
+    /// The jobs and secrets on its host, if that leaves the cluster with it.
+    pub(crate) to_wipe: Option<HostToWipe>,
 }
 
 /// The host of a member.
@@ -42,6 +46,8 @@ pub struct Leaving {
     pub listed: Option<MemberView>,
     /// The URLs under which it may be used.
     pub client_urls: Vec<ClientUrl>,
+    /// True if its host was reached, and has no part in the cluster afterwards.
+    pub takes_host_along: bool,
 }
 
 impl Leaving {
@@ -52,6 +58,9 @@ impl Leaving {
         let facts = Facts::of(request, inventory)?;
         Ok(Self {
             client_urls: facts.client_urls(spec),
+            takes_host_along: !request.rejoins
+                && matches!(facts.host, Host::Found(_))
+                && facts.is_last_use_of_host(spec),
             node: facts.node,
             listed: facts.listed,
         })
@@ -78,6 +87,9 @@ impl Facts {
             holds_ca_key: node
                 .as_ref()
                 .is_some_and(|node| Some(&node.name) == ca_host),
+            to_wipe: node
+                .as_ref()
+                .and_then(|it| inventory.wiping.get(&it.name).cloned()),
             node,
             host,
             earlier: inventory
@@ -110,6 +122,18 @@ impl Facts {
             });
         }
         urls
+    }
+
+    /// A master stays a master, and a leftover entry may have the URLs of a member that stays.
+    pub(super) fn is_last_use_of_host(&self, spec: &ClusterSpec) -> bool {
+        let leaving = self.listed.as_ref().map(|member| member.info.id);
+        let mut staying = self
+            .view
+            .members
+            .iter()
+            .filter(|it| Some(it.info.id) != leaving);
+        let node = self.node.as_ref().filter(|node| !is_node(node));
+        node.is_some_and(|node| !staying.any(|listed| is_listed_as(spec, node, listed)))
     }
 
     /// Whether its host serves a second cluster.

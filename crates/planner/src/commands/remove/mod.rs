@@ -84,6 +84,8 @@ pub struct RemoveSummary {
     pub after: VotersAfter,
     /// Why its host is left unchanged.
     pub host_skipped: Option<String>,
+    /// What its host still holds, if that was not reached and has left the cluster with it.
+    pub still_held: Option<String>,
 }
 
 impl RemoveSummary {
@@ -104,6 +106,7 @@ impl RemoveSummary {
                 voters: quorum.voters,
                 tolerates: quorum.fault_tolerance().unwrap_or(0),
             }),
+            still_held: plan::still_held(request, facts),
             host_skipped: match &facts.host {
                 Host::Unreachable(why) => Some(why.clone()),
                 Host::Unknown | Host::Found(_) => None,

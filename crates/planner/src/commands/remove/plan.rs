@@ -10,6 +10,7 @@ use etcdha_steps::{
 use super::facts::{Facts, Host};
 use super::preflight::{name_of, quorum_status_after};
 use crate::Planning;
+use crate::commands::departure;
 use crate::kubeadm_config::update_endpoints;
 use crate::leadership::{move_leader_away, with_voters, working_voters};
 use crate::request::{RemoveRequest, Request};
@@ -25,14 +26,7 @@ pub(super) fn plan(request: &Planning<RemoveRequest>, facts: &Facts, repointing:
     let serves_second_cluster = facts.serves_second_cluster(&request.spec);
     if serves_second_cluster {
         host_steps(request, facts, before, &mut steps);
-        notes.push(if steps.is_empty() {
-            format!("{name} serves a second cluster, and etcdha can't stop it: do that now.")
-        } else {
-            format!(
-                "{name} serves a second cluster, so it is stopped first. What was written there is \
-                 not in this cluster; it stays in the data that is set aside."
-            )
-        });
+        notes.push(second_cluster_note(&name, !steps.is_empty()));
     }
     if !repointing.is_empty() {
         let repointed = repointing.steps.into_iter();
@@ -69,6 +63,10 @@ pub(super) fn plan(request: &Planning<RemoveRequest>, facts: &Facts, repointing:
         let verify = Action::VerifyMembers(VerifyMembers::of(voters));
         steps.push(with_voters(after, Target::Cluster, verify));
     }
+    if let Some((node, host)) = facts.node.as_ref().zip(facts.to_wipe.as_ref()) {
+        let actions = departure::actions(host).into_iter();
+        steps.extend(actions.map(|action| with_voters(after, &node.name, action)));
+    }
     if !steps.is_empty() {
         notes.extend(follow_up_notes(request, facts, &name));
     }
@@ -94,6 +92,17 @@ pub(super) fn plan(request: &Planning<RemoveRequest>, facts: &Facts, repointing:
         repointed,
     );
     plan
+}
+
+fn second_cluster_note(name: &str, is_stopped: bool) -> String {
+    if is_stopped {
+        format!(
+            "{name} serves a second cluster, so it is stopped first. What was written there is \
+             not in this cluster; it stays in the data that is set aside."
+        )
+    } else {
+        format!("{name} serves a second cluster, and etcdha can't stop it: do that now.")
+    }
 }
 
 /// Adds the steps that stop the member and set its files aside, if its host has any.
@@ -165,15 +174,30 @@ fn peer_url(request: &Planning<RemoveRequest>, facts: &Facts) -> PeerUrl {
         .unwrap_or_else(|| unreachable!("a host is known by its node"))
 }
 
+/// Says what the member's host keeps, if it leaves the cluster and can't be reached.
+pub(super) fn still_held(request: &Planning<RemoveRequest>, facts: &Facts) -> Option<String> {
+    let is_due = matches!(facts.host, Host::Unreachable(_)) && !request.rejoins;
+    let node = facts
+        .node
+        .as_ref()
+        .filter(|_| is_due && facts.is_last_use_of_host(&request.spec))?;
+    Some(departure::still_held(&request.spec, node))
+}
+
 /// Notes on what the operator still has to do.
 fn follow_up_notes(request: &Planning<RemoveRequest>, facts: &Facts, name: &str) -> Vec<String> {
     let mut notes = Vec::new();
     if let Host::Unreachable(why) = &facts.host {
         notes.push(format!("Its host is left as it is ({why})."));
-        notes.push(format!(
-            "Once {name} is back, {} stops its etcd and sets manifest and data aside.",
-            Request::clean(name)
-        ));
+        notes.push(still_held(request, facts).unwrap_or_else(|| {
+            format!(
+                "Once {name} is back, {} stops its etcd and sets manifest and data aside.",
+                Request::clean(name)
+            )
+        }));
+    }
+    if let Some((node, host)) = facts.node.as_ref().zip(facts.to_wipe.as_ref()) {
+        notes.extend(departure::kept_keys(&node.name, host));
     }
     if facts.listed.as_ref().is_some_and(MemberView::is_leftover) {
         notes.push("The entry has no process, so no host is changed.".to_owned());
@@ -183,7 +207,7 @@ fn follow_up_notes(request: &Planning<RemoveRequest>, facts: &Facts, name: &str)
              stop its etcd there, and move its manifest and data away."
         ));
     }
-    if facts.holds_ca_key && !request.rejoins {
+    if facts.holds_ca_key && !request.rejoins && facts.to_wipe.is_none() {
         notes.push(format!(
             "The CA's key is on {name}. Before you give that host up, point pki.ca at a copy."
         ));

@@ -32,6 +32,7 @@ fn facts(request: &Planning<RemoveRequest>, members: &[(u64, bool)], host: Host)
         earlier: PendingRemovals::default(),
         holds_ca_key: false,
         kubernetes: Fact::Absent,
+        to_wipe: None,
         view,
     }
 }

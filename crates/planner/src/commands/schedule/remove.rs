@@ -2,14 +2,14 @@
 //!
 //! Invariant: snapshots, and files that `snapshot schedule install` did not write, are never
 //! removed. The record of the last run stays too, because a job may write it until it has stopped.
+//! No copy of the store's credentials stays.
 
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::node_setup::JobHost;
 use etcdha_manifest::snapshot_job::is_ours;
-use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{NodeName, Refusal, RefusalId};
-use etcdha_steps::{Action, Plan, SetService, Step, StopService};
+use etcdha_steps::{Action, DeleteSecrets, Plan, SetService, Step, StopService};
 
 use super::host_files::{COPIED_NAMES, COPIES, is_carried};
 use super::install::{
@@ -50,7 +50,18 @@ impl From<&JobHost> for InstalledSchedule {
     fn from(host: &JobHost) -> Self {
         let services = &host.services;
         let archives = services.files.keys().filter(|path| is_carried(path));
-        let copies = COPIED_NAMES.map(|name| Path::new(COPIES).join(name));
+        let [ca, secrets @ ..] = COPIED_NAMES.map(|name| Path::new(COPIES).join(name));
+        let secrets = Vec::from_iter(
+            secrets
+                .into_iter()
+                .filter(|it| services.files.contains_key(it)),
+        );
+        let deletion = (!secrets.is_empty()).then(|| {
+            Action::DeleteSecrets(DeleteSecrets {
+                what: "the store's credentials".to_owned(),
+                paths: secrets,
+            })
+        });
         let mut found = Self {
             name: host.name.clone(),
             is_controllable: host.is_controllable,
@@ -61,10 +72,7 @@ impl From<&JobHost> for InstalledSchedule {
                 .filter(|unit| services.unit(unit).is_busy)
                 .collect(),
             job_files: Vec::new(),
-            copies: copies
-                .iter()
-                .filter_map(|path| services.removal(path))
-                .collect(),
+            copies: services.removal(&ca).into_iter().chain(deletion).collect(),
             archives: archives.filter_map(|path| services.removal(path)).collect(),
             foreign: None,
         };
@@ -151,18 +159,14 @@ pub fn plan_removal(hosts: &[InstalledSchedule]) -> Result<Plan, Refusal> {
         let steps = actions.into_iter().map(|it| Step::new(&host.name, it));
         plan.steps.extend(steps);
     }
+    // These can't be undone. At the end, they keep `undo` from bringing back only some of the jobs.
+    plan.steps
+        .sort_by_key(|step| matches!(step.action, Action::DeleteSecrets(_)));
     plan.headline = if changed.is_empty() {
         "remove the snapshot schedule".to_owned()
     } else {
         format!("remove the snapshot schedule from {}", changed.join(", "))
     };
-    if hosts.iter().any(|host| !host.copies.is_empty()) {
-        plan.notes.push(format!(
-            "For {}, each host keeps a backup of the removed credentials, which only root \
-                 can read. Revoke them at the store if they must stop working.",
-            WorkflowRequest::Undo
-        ));
-    }
     Ok(plan)
 }
 

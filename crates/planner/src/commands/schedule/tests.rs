@@ -260,7 +260,7 @@ fn a_removal_stops_the_job_before_it_takes_its_files() {
     remove /etc/systemd/system/etcdha-snapshot.timer
     remove /etc/systemd/system/etcdha-snapshot.service
     remove /etc/kubernetes/manifests/etcdha-snapshot.yaml
-    remove /etc/etcdha/snapshot/environment
+    delete the store's credentials
     ");
     assert!(!serde_json::to_string(&plan).unwrap().contains("hush"));
 

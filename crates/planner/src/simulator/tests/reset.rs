@@ -49,6 +49,8 @@ fn installed(number: u64, is_pod: bool) -> InstalledMember {
 fn joined_host() -> HostToWipe {
     HostToWipe {
         last_copies: Vec::new(),
+        secrets: vec!["/var/lib/etcdha/backups/ca.key.0123".into()],
+        kept_keys: Vec::new(),
         job_removals: vec![removal("/etcdha-snapshot.timer")],
         member: None,
         node: Some(NodeToWipe {
