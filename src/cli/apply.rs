@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_model::NodeName;
+use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_planner::commands::apply::etcd_only::has_yet_to_make_ca;
 use etcdha_planner::commands::departure::still_held;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
@@ -80,6 +80,10 @@ pub(super) struct ApplyArgs {
     /// Remove this absent node although it has joined after an earlier removal; may be repeated
     #[arg(long, value_name = "NODE", help_heading = "Behaviour")]
     remove_again: Vec<NodeName>,
+
+    /// Let this removed node join again, or encrypt for this removed recipient again; may be repeated
+    #[arg(long, value_name = "NODE|AGE1…", help_heading = "Behaviour")]
+    bring_back: Vec<String>,
 
     #[command(flatten)]
     snapshot: SnapshotFirst,
@@ -231,6 +235,7 @@ fn request_of_flags(
     output: &Output,
 ) -> Result<ApplyRequest, CliError> {
     let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    ensure_declared(&args.bring_back, &file.checked.spec)?;
     let inputs = apply::read_inputs(&file.checked.spec)?;
     let packages = args.packages.open(output)?;
     let mut request = request(file, &args.etcd, args.wait, session)?;
@@ -244,8 +249,26 @@ fn request_of_flags(
     };
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
     request.remove_again.clone_from(&args.remove_again);
+    request.repaired = session.run.is_by_doctor().then(Vec::new);
     request.is_reviewed = is_reviewed(args.change, output);
     Ok(request)
+}
+
+/// The run reads these names from its request. A mistyped one would only get the same refusal again.
+fn ensure_declared(names: &[String], spec: &ClusterSpec) -> Result<(), CliError> {
+    let recipients = spec
+        .backup
+        .iter()
+        .flat_map(|backup| backup.recipients.clone());
+    let nodes = spec.members.iter().map(|member| member.name.to_string());
+    let declared = Vec::from_iter(nodes.chain(recipients));
+    match names.iter().find(|name| !declared.contains(name)) {
+        Some(name) => Err(CliError::usage(format!(
+            "--bring-back {name}: the cluster file has no such node or recipient"
+        ))
+        .expected(format!("one of {}", declared.join(", ")))),
+        None => Ok(()),
+    }
 }
 
 /// Connects to the hosts, and returns a request with the default options.
@@ -291,6 +314,7 @@ pub(super) fn request_for(
             .cloned()
             .map(Box::new),
         is_restoring: false,
+        repaired: None,
         add: change_request(&spec, run.state(), wait, AddRequest::new(Vec::new())),
         remove: change_request(&spec, run.state(), wait, removal),
         spec,

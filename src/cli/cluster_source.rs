@@ -5,6 +5,7 @@ use std::sync::Once;
 
 use etcdha_clients::etcd::observe_settled;
 use etcdha_host::{Host, Hosts, parallel_map};
+use etcdha_inventory::applied::AppliedState;
 use etcdha_model::request::SetupRequest;
 use etcdha_model::{
     ClusterSpec, Diagnostic, MemberSpec, NodeName, PkiSpec, SSH_DESTINATION_FORMS, Severity,
@@ -267,6 +268,7 @@ pub(super) fn read(session: &Session) -> Result<Option<ClusterFile>, CliError> {
     let Some(mut file) = load_cluster_file(session.config.as_deref()).map_err(file_error)? else {
         return Ok(None);
     };
+    session.run.uses_file(&file.path, &file.text);
     // A node that `--member` adds gets its root later, together with its address.
     let has_more_nodes = session.run.request().has_option("member");
     for flag in &session.member_root {
@@ -275,7 +277,26 @@ pub(super) fn read(session: &Session) -> Result<Option<ClusterFile>, CliError> {
             _ => {}
         }
     }
+    if let Some(without_edits) = &session.without_edits {
+        without_edits.put_into(&mut file.checked.spec);
+    }
     Ok(Some(file))
+}
+
+/// Turns the operator's cluster file into the one towards which `doctor --fix` repairs.
+pub(super) struct WithoutEdits {
+    pub(super) applied: AppliedState,
+    /// The hosts of the file that are not part of the cluster.
+    pub(super) left_out: Vec<NodeName>,
+}
+
+impl WithoutEdits {
+    pub(super) fn put_into(&self, spec: &mut ClusterSpec) {
+        self.applied.put_into(spec);
+        spec.members.retain(|it| !self.left_out.contains(&it.name));
+        // A removal that is still due is an edit, too.
+        spec.absent.clear();
+    }
 }
 
 /// The error for when neither `./etcdha.yaml` nor `/etc/etcdha/etcdha.yaml` exists.

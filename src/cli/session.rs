@@ -11,7 +11,7 @@ use etcdha_workflow::run::{Invocation, Run};
 use etcdha_workflow::ssh::{Ssh, SshOptions};
 
 use super::args::GlobalArgs;
-use super::cluster_source::load_optional_offline;
+use super::cluster_source::{WithoutEdits, load_optional_offline};
 use super::output::{Output, sanitize};
 
 /// One invocation. It dereferences to the global flags. Dropping it ends the connections.
@@ -23,6 +23,8 @@ pub(super) struct Session {
     connections: OnceLock<(Arc<Ssh>, Hosts)>,
     /// False if another session goes on with the connections after this one.
     ends_connections: bool,
+    /// What takes the place of the edits in the cluster file, for `doctor --fix` and its repairs.
+    pub(super) without_edits: Option<Arc<WithoutEdits>>,
 }
 
 impl Session {
@@ -33,6 +35,7 @@ impl Session {
             run: Run::new(invocation, state),
             connections: OnceLock::new(),
             ends_connections: true,
+            without_edits: None,
         }
     }
 
@@ -44,6 +47,7 @@ impl Session {
             run: self.run.resume(invocation, state),
             connections: self.connections.clone(),
             ends_connections: self.ends_connections,
+            without_edits: self.without_edits.clone(),
         }
     }
 
@@ -56,6 +60,7 @@ impl Session {
             run: Run::new(invocation, state),
             connections: self.connections.clone(),
             ends_connections: self.connections.get().is_none(),
+            without_edits: self.without_edits.clone(),
         }
     }
 

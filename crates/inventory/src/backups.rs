@@ -19,6 +19,9 @@ pub struct Schedule {
     /// The members that its job connects to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<ClientUrl>,
+    /// The recipients for which its job encrypts. It is `None` in an inventory of 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recipients: Option<Vec<String>>,
     /// The service of its continuous backup, if one is enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follower: Option<Follower>,

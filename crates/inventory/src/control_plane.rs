@@ -51,6 +51,9 @@ pub struct ControlPlaneFacts {
     /// The nodes of the cluster file that have a Node. It is `None` if the API did not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registered: Option<Vec<NodeName>>,
+    /// The nodes of the cluster file whose Nodes somebody has cordoned.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cordoned: Vec<NodeName>,
     /// The master that alone has the address of an endpoint which is not etcdha's front end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_holder: Option<(NodeName, IpAddr)>,

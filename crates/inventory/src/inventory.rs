@@ -7,7 +7,7 @@ use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_model::etcd::{ClusterView, Consistency, ErrorClass, Rejection, V2Contents};
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal, Revision};
+use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, Revision};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -247,6 +247,17 @@ impl Inventory {
             config.filter(|config| config.id == listed.info.id).cloned()
         });
         configs.collect()
+    }
+
+    /// Returns true if the cluster has removed this node of the file, and nobody has joined it again.
+    pub fn has_left(&self, member: &MemberSpec) -> bool {
+        let runs = self.runs.known().into_iter();
+        let mut removed = runs.flat_map(|runs| &runs.applied.removed_hosts);
+        let health = self.host(&member.name).and_then(|it| it.health.known());
+        let mut listed = self.etcd.known().into_iter().flat_map(|view| &view.members);
+        removed.any(|it| it.is(member))
+            && !health.is_some_and(|it| it.has_joined)
+            && !listed.any(|it| it.info.name == member.etcd_name())
     }
 
     /// Returns true if programs may be down, or files away, because a run wants it so.

@@ -13,6 +13,7 @@
 
 mod apiserver;
 pub mod apiserver_manifest;
+pub mod applied;
 pub mod backup_files;
 mod backups;
 mod ca_copy;

@@ -1,15 +1,20 @@
-//! What the receipts say about earlier runs of etcdha.
+//! What the receipts, and the cluster's own record, say about earlier runs of etcdha.
 
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{ClusterId, Fix, MemberId, NodeName, advice};
 use etcdha_steps::MemberRecord;
 use serde::{Deserialize, Serialize};
 
+use crate::applied::FileComparison;
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Runs {
     pub unfinished: Option<UnfinishedRun>,
     pub removals: PendingRemovals,
+    /// How the cluster file relates to those that were applied.
+    #[serde(default)]
+    pub applied: FileComparison,
 }
 
 /// A run that was interrupted, has failed half way, or is still under way.
@@ -26,6 +31,9 @@ pub struct UnfinishedRun {
     /// True if `doctor --fix` has started it.
     #[serde(default)]
     pub is_by_doctor: bool,
+    /// The nodes on which it has steps.
+    #[serde(default)]
+    pub nodes: Vec<String>,
 }
 
 impl UnfinishedRun {

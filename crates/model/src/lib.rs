@@ -80,6 +80,7 @@ pub use sha256::Sha256;
 pub use shell_word::shell_word;
 pub use size::bytes;
 pub use snapshot_location::{LocationError, ObjectLocation, SnapshotLocation};
+pub use spec::Section;
 pub use spec::{AddressingStyle, BackupSpec, Interval, KeepSpec, StoreSpec, TimeOfDay};
 pub use spec::{
     ApiserverSpec, CaFiles, CheckedFrontend, CheckedSpec, ClusterSpec, ComponentFile,

@@ -42,6 +42,7 @@ refusal_ids! {
     BackupIncomplete "backup-incomplete",
     BackupOfOtherCluster "backup-of-other-cluster",
     BackupOriginUnproven "backup-origin-unproven",
+    BringsBack "brings-back",
     BumpTooSmall "bump-too-small",
     BundleDamaged "bundle-damaged",
     BundleEncrypted "bundle-encrypted",

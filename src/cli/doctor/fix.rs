@@ -4,19 +4,23 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::parser::ValueSource;
 use etcdha_inventory::Inventory;
-use etcdha_planner::examine::doctor::Repair;
+use etcdha_planner::examine::doctor::{Examination, Repair};
 use etcdha_planner::findings::FindingId;
 use etcdha_planner::request::WorkflowRequest;
 use etcdha_planner::{Command, Request};
+use etcdha_workflow::Cluster;
+use etcdha_workflow::hosts::applied;
 
 use super::DoctorArgs;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::change::StateArgs;
+use crate::cli::cluster_source::WithoutEdits;
 use crate::cli::command;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -30,7 +34,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const PASSING: Duration = Duration::from_secs(25);
 
 /// The flags of `doctor` that its repairs get too, if they have them.
-const PASSED_ON: [&str; 14] = [
+const PASSED_ON: [&str; 15] = [
     "accept-new",
     "cacert",
     "cert",
@@ -39,6 +43,7 @@ const PASSED_ON: [&str; 14] = [
     "endpoints",
     "key",
     "kubeconfig",
+    "member-root",
     "quiet",
     "ssh-timeout",
     "state-dir",
@@ -118,8 +123,44 @@ fn attempt_of(repair: &Repair<'_>) -> Attempt {
     )
 }
 
-/// Repairs until nothing urgent is left or nothing improves, and returns the last inventory.
+/// Repairs towards the cluster file that was last applied. Returns the last inventory, which has the
+/// operator's own file.
 pub(super) fn run(
+    args: &DoctorArgs,
+    inventory: Inventory,
+    session: &Session,
+    output: &Output,
+) -> Outcome<Inventory> {
+    let Some(declared) = &inventory.declared else {
+        return repair(args, inventory, session, output);
+    };
+    let without_edits = WithoutEdits {
+        applied: applied::read(&Cluster::new(declared.clone(), session.hosts())),
+        left_out: args
+            .examine
+            .examine(&inventory)?
+            .hosts_outside_the_cluster(&inventory),
+    };
+    let mut target = declared.clone();
+    without_edits.put_into(&mut target);
+    let has_edits = target != *declared;
+    let mut repairs = session.again();
+    repairs.without_edits = Some(Arc::new(without_edits));
+    if !has_edits {
+        return repair(args, inventory, &repairs, output);
+    }
+    tracing::info!("the cluster file has changes that were not applied; repairs leave them out");
+    repair(
+        args,
+        args.examine.collect(&repairs, false)?,
+        &repairs,
+        output,
+    )?;
+    args.examine.collect(&session.again(), false)
+}
+
+/// Repairs until nothing urgent is left or nothing improves, and returns the last inventory.
+fn repair(
     args: &DoctorArgs,
     mut inventory: Inventory,
     session: &Session,
@@ -155,21 +196,7 @@ pub(super) fn run(
                 std::thread::sleep(INTERVAL);
             }
             None => {
-                let is_untried =
-                    |command: &Command| tried.iter().all(|(_, _, run)| !run.contains(command));
-                for (command, cost) in found
-                    .costly_commands()
-                    .into_iter()
-                    .filter(|(it, _)| is_untried(it))
-                {
-                    output.note(format!(
-                        "This is left to you, because {cost}: {}",
-                        sanitize(&command.to_string())
-                    ));
-                }
-                if !found.is_healthy() {
-                    output.note("What is left needs a person.\n");
-                }
+                report_rest(&found, &inventory, &tried, output);
                 return Ok(inventory);
             }
         }
@@ -177,6 +204,27 @@ pub(super) fn run(
             return Err(CliError::interrupted());
         }
         inventory = args.examine.collect(&session.again(), false)?;
+    }
+}
+
+/// Names the advised commands that were not run, each with the reason.
+fn report_rest(found: &Examination, inventory: &Inventory, tried: &[Attempt], output: &Output) {
+    let withheld = found.withheld_repairs(inventory);
+    let withheld = withheld.iter();
+    let mut left = Vec::from_iter(
+        withheld.flat_map(|(repair, why)| repair.commands.iter().map(move |it| (it, *why))),
+    );
+    left.extend(found.costly_commands());
+    let mut named = Vec::from_iter(tried.iter().flat_map(|(_, _, commands)| commands));
+    for (command, why) in left {
+        if !named.contains(&command) {
+            named.push(command);
+            let line = format!("This is left to you, because {why}: {command}");
+            output.note(sanitize(&line));
+        }
+    }
+    if !found.is_healthy() {
+        output.note("What is left needs a person.\n");
     }
 }
 

@@ -35,7 +35,8 @@ use super::session::Session;
 /// comes first. It also works while no member answers.
 ///
 /// With --fix it runs the advised command for the first cause, looks again, and goes on. It never
-/// discards writes, removes a host that is merely unreachable, or changes a release.
+/// discards writes, removes a host that is merely unreachable, or changes a release. It repairs
+/// towards the cluster file that was last applied, and carries out no edit of yours.
 ///
 /// Examples:
 ///   $ etcdha doctor

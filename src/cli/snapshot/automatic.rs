@@ -39,7 +39,9 @@ impl<'a> AutomaticSave<'a> {
         session: &'a Session,
     ) -> Result<Self, CliError> {
         let mut encoding = declared_packing(spec.backup.as_ref())?;
-        if !recipients.is_empty() {
+        if recipients.is_empty() {
+            session.run.ensure_current_recipients(spec)?;
+        } else {
             encoding.recipients = recipients;
         }
         let is_usable = |backup: &&BackupSpec| {

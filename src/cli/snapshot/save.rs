@@ -104,6 +104,9 @@ pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcom
     let store = args.store.completed(session, places()).access(places())?;
     let backup = spec.as_ref().and_then(|spec| spec.backup.as_ref());
     let mut encoding = args.pack.packing_for(places(), backup)?;
+    if let Some(spec) = &spec {
+        session.run.ensure_current_recipients(spec)?;
+    }
     if args.path.is_none() {
         encoding.compression = encoding.compression.or(backup.and_then(|it| it.compress));
     }

@@ -105,6 +105,7 @@ pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcom
         return Err(refused(RunError::Stale(found.path.clone())));
     }
     let result = run_rollback(args, &target, &plan.rollback, output)?;
+    run.record_undo(&found.receipt);
     output.note(match result.undone.len() {
         1 => "1 step was undone.".to_owned(),
         count => format!("{count} steps were undone."),

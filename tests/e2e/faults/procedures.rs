@@ -37,9 +37,10 @@ fn up_to_each<'a>(steps: &'a [(&'a str, String)]) -> impl Iterator<Item = (&'a s
 
 /// The new member is never started. It has no host, so the finding can only name its address.
 fn member_add(cluster: &Cluster, name: &str) -> Vec<Case> {
-    let add = format!(
-        "{} member add new --peer-urls https://192.0.2.9:2380",
-        cluster.etcdctl(name)
+    let etcdctl = cluster.etcdctl(name);
+    let add = format!("{etcdctl} member add new --peer-urls https://192.0.2.9:2380");
+    let remove = format!(
+        "{etcdctl} member remove $({etcdctl} member list | grep 192.0.2.9 | cut -d , -f 1)"
     );
     let ways = [
         ("its first step", ""),
@@ -51,7 +52,8 @@ fn member_add(cluster: &Cluster, name: &str) -> Vec<Case> {
         let script = format!("timeout 60 sh -c 'until {add}{flag}; do sleep 1; done'");
         let mut case = Case::of_script(name, what, &["192.0.2.9"], script);
         case.is_about_host = false;
-        case
+        // It has just been added, so somebody may be about to start it.
+        case.for_a_person().undone_by(&remove)
     });
     cases.into()
 }

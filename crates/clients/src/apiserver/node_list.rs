@@ -47,11 +47,13 @@ fn rows(table: &Value) -> Option<Vec<ListedNode>> {
     let row = |row: &Value| {
         let cell = |index: usize| row["cells"][index].as_str();
         let mut roles = cell(roles)?.split(',');
+        let states = Vec::from_iter(cell(status)?.split(','));
         Some(ListedNode {
             name: cell(name)?.to_owned(),
             address: cell(address)?.parse().ok(),
             is_control_plane: roles.any(|role| matches!(role, "control-plane" | "master")),
-            is_ready: cell(status)?.split(',').any(|state| state == "Ready"),
+            is_ready: states.contains(&"Ready"),
+            is_cordoned: states.contains(&"SchedulingDisabled"),
         })
     };
     items(&table["rows"]).map(row).collect()
@@ -87,6 +89,7 @@ mod tests {
             address: address.parse().ok(),
             is_control_plane: is_first,
             is_ready: is_first,
+            is_cordoned: is_first,
         };
         let expected = vec![node("m1", "fd00::1", true), node("w1", "", false)];
         assert_eq!(found, Some(expected));

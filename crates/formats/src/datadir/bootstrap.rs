@@ -48,7 +48,7 @@ impl BootstrapCluster {
             .into_iter()
             .map(|(name, mut peer_urls)| {
                 peer_urls.sort();
-                let id = sha1_id(&[peer_urls.concat().as_bytes(), token.as_bytes()]);
+                let id = member_id(&peer_urls, token);
                 BootstrapMember {
                     id,
                     name,
@@ -135,6 +135,12 @@ impl BootstrapMember {
         put_bytes(&mut change, 4, self.json().as_bytes());
         change
     }
+}
+
+/// Returns the id that etcd gives a member with these sorted URLs. `salt` is the cluster's token for
+/// a first member. For one that is added later, it is the Unix time of that moment in seconds.
+pub fn member_id(peer_urls: &[String], salt: &str) -> u64 {
+    sha1_id(&[peer_urls.concat().as_bytes(), salt.as_bytes()])
 }
 
 fn sha1_id(parts: &[&[u8]]) -> u64 {

@@ -14,7 +14,7 @@ mod v2_keys;
 mod v2store;
 pub mod wal;
 
-pub use bootstrap::{BootstrapCluster, BootstrapMember, SameId, TERM};
+pub use bootstrap::{BootstrapCluster, BootstrapMember, SameId, TERM, member_id};
 pub use crc::Checksum;
 pub use snap::{SnapError, SnapFile, V2Accounts, bootstrap_snap, read_snap, snap_name};
 pub use v2_keys::V2Keys;

@@ -50,6 +50,9 @@ pub struct ListedNode {
     pub is_control_plane: bool,
     /// True if its kubelet reports it as ready.
     pub is_ready: bool,
+    /// True if somebody has marked it unschedulable.
+    #[serde(default)]
+    pub is_cordoned: bool,
 }
 
 /// The latest removal of a node.

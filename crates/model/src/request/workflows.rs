@@ -9,6 +9,8 @@ pub enum WorkflowRequest {
     Apply,
     /// Removes an absent node that has joined again.
     RemoveAgain(NodeName),
+    /// Lets a removed host join again, or encrypts for a removed recipient again.
+    BringBack(String),
     Reset,
     /// Puts lost files back. Without a backup, it takes them from the other hosts.
     RestoreFiles(Option<Backup>),
@@ -63,6 +65,7 @@ impl WorkflowRequest {
         match self {
             Self::Apply => line("apply"),
             Self::RemoveAgain(name) => line("apply").option("--remove-again", [name]),
+            Self::BringBack(name) => line("apply").option("--bring-back", [name]),
             Self::Reset => line("reset"),
             Self::RestoreFiles(backup) => line("restore")
                 .values(backup.iter().flat_map(Backup::arguments))

@@ -35,6 +35,7 @@ mod render_kubernetes;
 mod reserved_addresses;
 mod schema;
 mod schema_frontend;
+mod sections;
 #[cfg(test)]
 mod tests;
 mod written;
@@ -52,6 +53,7 @@ pub use image::tagged_release;
 pub use kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec, ProxyMode};
 pub use pki::{CaFiles, PairFiles, PkiFiles, PkiLayout, PkiSpec};
 pub use proxy::{OutsideProxy, ProxySpec};
+pub use sections::Section;
 
 /// `apiVersion` of the cluster file.
 pub(super) const API_VERSION: &str = "etcdha.dev/v1alpha1";

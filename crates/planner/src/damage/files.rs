@@ -77,7 +77,8 @@ struct Survey<'a> {
 }
 
 pub fn damaged_files(inventory: &Inventory) -> Vec<DamagedFile<'_>> {
-    let nodes = Vec::from_iter(TriedNode::all(inventory));
+    let nodes =
+        Vec::from_iter(TriedNode::all(inventory).filter(|it| !inventory.has_left(it.member)));
     let survey = Survey {
         inventory,
         misfits: keys::misfits(&nodes),

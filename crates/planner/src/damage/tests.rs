@@ -366,6 +366,7 @@ fn only_its_own_unfinished_run_is_resumed() {
             is_running: false,
             allows_repairs: false,
             is_by_doctor,
+            nodes: Vec::new(),
         };
         inventory.runs = Fact::Known(Runs {
             unfinished: Some(run),

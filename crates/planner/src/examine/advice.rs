@@ -30,6 +30,7 @@ pub(super) fn adapt(findings: &mut [Finding], inventory: &Inventory) {
         if is_about_expiry(finding.id) {
             widen_renewal(fix, inventory);
         }
+        name_new_members(fix, inventory);
         avoid_crash(fix, inventory);
         require_signing_key(fix, inventory);
         add_obstacles(fix, inventory);
@@ -59,6 +60,22 @@ pub(super) fn for_lost_master(inventory: &Inventory, name: &NodeName) -> Option<
         && host.pods.known().is_some_and(|it| it.pods.is_empty())
         && host.data.known().is_some_and(|data| !data.has_log);
     (host.can_run() && is_bare).then(|| Fix::request(WorkflowRequest::Apply))
+}
+
+/// Adding all members of the file is refused if one of them was removed, so the advice names them.
+fn name_new_members(fix: &mut Fix, inventory: &Inventory) {
+    let request = fix.command.as_mut().map(|command| &mut command.request);
+    if let Some(Request::Add(add)) = request
+        && let Some(runs) = inventory.runs.known()
+        && let Ok((spec, view)) = require_cluster(inventory)
+        && add.names.is_empty()
+        && !runs.applied.removed_hosts.is_empty()
+    {
+        let names = spec.etcd_members().map(|member| member.name.clone());
+        add.names = names
+            .filter(|name| listed(spec, view, name.as_str()).is_none())
+            .collect();
+    }
 }
 
 fn is_about_expiry(id: FindingId) -> bool {

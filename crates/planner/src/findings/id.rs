@@ -66,6 +66,10 @@ finding_ids! {
     RunUnfinished "run-unfinished" Runs Warning;
     /// A rotation of keys has not been finished.
     RotationUnfinished "rotation-unfinished" Runs Warning;
+    /// The cluster file has a recipient that was removed, so it is an old copy.
+    FileOutdated "file-outdated" Runs Warning;
+    /// The cluster file has other settings than the one that was last applied, or a removed host.
+    FileNotApplied "file-not-applied" Runs Notice;
     /// A host may still have the files that start a removed member.
     RemovedMemberFiles "removed-member-files" Runs Warning;
     /// A host keeps the data of a removed member.
@@ -313,6 +317,8 @@ finding_ids! {
     ScheduleFails "schedule-fails" Backups Warning;
     /// A host lacks the schedule or the continuous backup that `backup:` declares.
     ScheduleMissing "schedule-missing" Backups Warning;
+    /// A host encrypts its backups for other recipients than `backup:` declares.
+    RecipientsDiffer "recipients-differ" Backups Warning;
     /// The follower of a continuous backup is stopped, or reports an error.
     FollowerFails "follower-fails" Backups Warning;
     /// A continuous backup may lack the writes of more than a minute.

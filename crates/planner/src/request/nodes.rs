@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use etcdha_formats::packages::Index;
 use etcdha_manifest::kubeadm::UserConfig;
+use etcdha_model::NodeName;
 use etcdha_steps::WriteFile;
 
 #[derive(Clone, Debug, Default)]
@@ -24,6 +25,8 @@ pub struct NodesRequest {
     pub is_reviewed: bool,
     /// True if restarts are only reported.
     pub no_restart: bool,
+    /// In a repair, the only nodes that are changed.
+    pub repaired: Option<Vec<NodeName>>,
 }
 
 /// The files on the operator's machine that the cluster file names.

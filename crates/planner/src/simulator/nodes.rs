@@ -146,6 +146,7 @@ pub(super) fn join(inventory: &mut Inventory, on: Option<&NodeName>, as_node: bo
         address: Some(node.member.address),
         is_control_plane: false,
         is_ready: true,
+        is_cordoned: false,
     });
 }
 

@@ -15,13 +15,13 @@ use crate::hosts::etcd_setup::read_setup;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Refuses the fields that differ, or returns them as postponed. A cluster that has just been made
-/// or restored, and a run that is being finished, are not held up.
+/// or restored, a run that is being finished, and a repair, which applies no field, are not held up.
 pub(super) fn check(
     request: &ApplyRequest,
     inventory: &mut Inventory,
     is_new: bool,
 ) -> Result<Vec<String>, Refusal> {
-    if is_new || request.is_restoring || request.is_continued {
+    if is_new || request.is_restoring || request.is_continued || request.repaired.is_some() {
         return Ok(Vec::new());
     }
     add_masters(&request.spec, inventory);

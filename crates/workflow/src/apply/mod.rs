@@ -101,6 +101,8 @@ pub struct ApplyRequest {
     /// True at the end of a rebuild by `restore`. A schedule that can't be installed is then only a
     /// warning.
     pub is_restoring: bool,
+    /// It is set for a repair, which changes only these nodes. Planning finds them.
+    pub repaired: Option<Vec<NodeName>>,
 }
 
 impl ApplyRequest {
@@ -131,6 +133,7 @@ impl ApplyRequest {
             allows_pause: self.remove.allow_quorum_risk,
             is_reviewed: self.is_reviewed,
             no_restart: self.add.request.existing.no_restart,
+            repaired: self.repaired.clone(),
         };
         Planning::new(&self.spec, &self.add.options(), request)
     }
@@ -213,9 +216,13 @@ enum Course {
 /// # Errors
 /// Facts can't be collected, or any phase is refused.
 pub async fn plan(request: ApplyRequest) -> Result<Planned, ObserveError> {
-    let spec = request.spec.clone();
+    let (spec, is_repair) = (request.spec.clone(), request.repaired.is_some());
     let planned = Box::pin(plan_course(request)).await;
-    planned.map_err(|error| fields::explain(&spec, error))
+    let mut planned = planned.map_err(|error| fields::explain(&spec, error))?;
+    if is_repair {
+        planned.plan.headline = format!("set up the broken nodes of cluster {} again", spec.name);
+    }
+    Ok(planned)
 }
 
 async fn plan_course(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
@@ -228,7 +235,10 @@ async fn plan_course(mut request: ApplyRequest) -> Result<Planned, ObserveError>
     // An interrupted restart may have left the only apiserver down, and a later check waits for it.
     let is_serving = !is_new && request.interrupted.is_none();
     let are_checks_refused = is_serving && Box::pin(declare::are_checks_refused(&request)).await?;
-    request.declaration = declare::defaults(&mut spec, &request.file, is_new, are_checks_refused)?;
+    if request.repaired.is_none() {
+        request.declaration =
+            declare::defaults(&mut spec, &request.file, is_new, are_checks_refused)?;
+    }
     let gets_blind_checks = spec.frontend.accept != request.spec.frontend.accept;
     request.set_spec(spec.clone());
     let (mut plan, course) = if is_new {
@@ -256,7 +266,7 @@ async fn plan_course(mut request: ApplyRequest) -> Result<Planned, ObserveError>
 
 /// Plans for a cluster that runs. The hosts of one that `is_new` are prepared already.
 pub(crate) async fn plan_change(
-    request: ApplyRequest,
+    mut request: ApplyRequest,
     is_new: bool,
 ) -> Result<MemberChange<phase::Phase>, ObserveError> {
     if request.is_etcd_only() {
@@ -268,6 +278,9 @@ pub(crate) async fn plan_change(
         maintenance::observe(&request.rolling(), &request.etcd()?).await?;
     }
     let mut facts = Box::pin(observe::observe(&request)).await?;
+    if request.repaired.is_some() {
+        request.repaired = Some(planner::repair::broken_nodes(&request.spec, &facts)?);
+    }
     planner::absent::ensure_no_later_node(&facts, &request.remove_again)?;
     let mut notes = planner::preflight::check(&request.spec, &facts, &skipped)?;
     let mut inventory = Box::pin(check_hosts::survey(&request, &facts, Servers::Declared)).await?;

@@ -9,9 +9,9 @@ use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::RefusalId;
-use etcdha_planner::commands::apply::components;
 use etcdha_planner::commands::apply::order::{Work, add_etcd_names};
 use etcdha_planner::commands::apply::stage::Stage;
+use etcdha_planner::commands::apply::{components, repair};
 use etcdha_planner::simulator::{changes_members, predict};
 use etcdha_steps::{Plan, Step};
 use tokio::time::{Instant, sleep};
@@ -37,11 +37,12 @@ pub(crate) struct Phase {
 /// for them, apart from the hosts that join, which the guards have needed before.
 pub(super) async fn plan_all(
     command: &str,
-    works: Vec<Work>,
+    mut works: Vec<Work>,
     request: &Arc<ApplyRequest>,
     mut inventory: Inventory,
     access: &ClusterAccess,
 ) -> Result<MemberChange<Phase>, ObserveError> {
+    works.retain(|work| request.repaired.is_none() || repair::needs(work));
     let mut parts = Vec::from_iter(works.iter().flat_map(Work::needs).copied());
     parts.retain(|part| *part != SetupPart::Newcomers);
     Box::pin(setup::add_from_api(request, &parts, &mut inventory)).await?;

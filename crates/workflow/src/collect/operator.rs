@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 
 use super::{Collector, hosts, schedules};
 use crate::config::writable::ensure_writable;
+use crate::hosts::applied;
 use crate::hosts::files::operator_node;
 use crate::receipts::removals::read_removals;
 use crate::run::Run;
@@ -104,10 +105,18 @@ impl<'a> Collector<'a> {
                         is_running: found.is_running,
                         allows_repairs: found.allows_repairs(),
                         is_by_doctor: found.receipt.is_by_doctor,
+                        nodes: found
+                            .receipt
+                            .plan
+                            .targets()
+                            .iter()
+                            .map(ToString::to_string)
+                            .collect(),
                     });
             Fact::Known(Runs {
                 unfinished,
                 removals: read_removals(spec, &receipts),
+                applied: applied::read(spec).compare(spec),
             })
         })
     }

@@ -9,9 +9,9 @@ use etcdha_host::node::Node;
 use etcdha_host::{stat, systemd};
 use etcdha_inventory::{Fact, Follower, Inventory, MANIFEST_DIR, Schedule};
 use etcdha_manifest::snapshot_job::status_file_in;
-use etcdha_model::ClientUrl;
 use etcdha_planner::commands::schedule::{
-    FOLLOWER, JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, follower_link, timer_link,
+    FOLLOWER, JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, endpoints_in, follower_link,
+    recipients_in, timer_link,
 };
 
 use crate::Cluster;
@@ -26,7 +26,7 @@ pub(super) fn has_timer(node: &Node) -> Result<bool, FileError> {
     Ok(stat::link_at(node.path(timer_link()))?.is_some())
 }
 
-pub(super) fn observe(node: &Node) -> Result<Vec<Schedule>, FileError> {
+pub(crate) fn observe(node: &Node) -> Result<Vec<Schedule>, FileError> {
     let mut schedules = Vec::new();
     if has_timer(node)? {
         let directories = [JobFile::Systemd.default_directory(), PACKAGED_UNITS];
@@ -93,33 +93,10 @@ fn installed(node: &Node, paths: &[PathBuf]) -> Result<Option<Schedule>, FileErr
         return Ok(Some(Schedule {
             records: status_file.is_some(),
             endpoints: endpoints_in(&String::from_utf8_lossy(&bytes)),
+            recipients: Some(recipients_in(&String::from_utf8_lossy(&bytes))),
             last_run: record.and_then(|bytes| LastRun::parse(&bytes).ok()),
             ..Schedule::default()
         }));
     }
     Ok(None)
-}
-
-/// Finds the value of `--endpoints` in the unit or the manifest of a job.
-fn endpoints_in(text: &str) -> Vec<ClientUrl> {
-    let words = text.split(|it: char| it.is_whitespace() || "=,\"'\\".contains(it));
-    let words = words.filter(|word| !["", "-"].contains(word));
-    let values = words.skip_while(|word| *word != "--endpoints").skip(1);
-    values.map_while(|word| word.parse().ok()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_endpoints_are_found_in_a_unit_and_in_a_manifest() {
-        for text in [
-            "ExecStart=etcdha --endpoints https://10.0.0.1:2379,https://[::2]:2379 \\\n --timeout 5s",
-            "- --endpoints\n- \"https://10.0.0.1:2379,https://[::2]:2379\"\n- --timeout\n",
-        ] {
-            assert_eq!(endpoints_in(text).len(), 2, "{text}");
-        }
-        assert_eq!(endpoints_in("--s3-endpoint https://10.0.0.1:9000"), []);
-    }
 }

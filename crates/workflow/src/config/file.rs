@@ -24,6 +24,7 @@ pub struct ClusterFile {
     pub path: PathBuf,
     /// The cluster with its paths resolved, and any warnings.
     pub checked: CheckedSpec,
+    pub text: String,
 }
 
 /// Why a cluster file could not be loaded.
@@ -132,6 +133,7 @@ pub fn parse_cluster_file(path: &Path, bytes: &[u8]) -> Result<ClusterFile, Clus
     Ok(ClusterFile {
         path: path.to_owned(),
         checked,
+        text: text.to_string(),
     })
 }
 

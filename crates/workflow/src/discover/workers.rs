@@ -84,6 +84,7 @@ mod tests {
             address: address.parse().ok(),
             is_control_plane,
             is_ready: true,
+            is_cordoned: false,
         });
         insta::assert_snapshot!(add(&mut spec, &nodes).join("\n"), @r"
         the Node all is left out: a cluster file does not allow its name or its address

@@ -14,6 +14,7 @@
 mod active;
 mod baseline;
 pub mod phases;
+mod record;
 mod scope;
 mod unfinished;
 
@@ -61,6 +62,9 @@ pub struct Run {
     /// The directory with receipts, backups and locks.
     state: PathBuf,
     cluster: OnceLock<(ClusterRecord, Hosts)>,
+    /// The cluster as the command has loaded it.
+    declared: OnceLock<Cluster>,
+    pending: Mutex<record::Pending>,
     baseline: Mutex<Baseline>,
     unfinished: OnceLock<Option<Unfinished>>,
     /// The `command` of the plan that was checked last.
@@ -116,6 +120,8 @@ impl Run {
             baseline: Mutex::new(Baseline::new(&state.join("receipts"))),
             state,
             cluster: OnceLock::new(),
+            declared: OnceLock::new(),
+            pending: Mutex::default(),
             unfinished: OnceLock::new(),
             planned: Mutex::default(),
             closing: Once::new(),
@@ -146,6 +152,7 @@ impl Run {
 
     /// Names the cluster that the command works on, once its hosts are connected.
     pub fn attach(&self, cluster: &Cluster) {
+        self.declared.get_or_init(|| cluster.clone());
         self.cluster.get_or_init(|| {
             locked(&self.baseline).add_hosts(&cluster.hosts);
             (ClusterRecord::of(cluster), cluster.hosts.clone())
@@ -226,13 +233,15 @@ impl Run {
     /// Checks that a plan may be applied, before it is shown.
     ///
     /// # Errors
-    /// A resumed command would change another cluster, or another run is unfinished.
+    /// A resumed command would change another cluster, another run is unfinished, or the cluster file
+    /// would bring back what was removed.
     pub fn check(&self, scope: &Scope, plan: &Plan) -> Result<(), RunError> {
         *locked(&self.planned) = Some(plan.command.clone());
         self.ensure_same_cluster(scope)?;
         // A run that is under way shows as a held lock.
         match self.blocker(scope, plan).filter(|it| !it.is_running) {
             Some(unfinished) => Err(RunError::Unfinished(Box::new(unfinished.clone()))),
+            None if scope.cluster_record().is_some() => Ok(self.check_against_record(plan)?),
             None => Ok(()),
         }
     }
@@ -365,14 +374,19 @@ impl Run {
         let _locks = self.lock_unchanged(&scope, &self.invocation.request.command)?;
         // The command may apply another plan, which must not take this write for another run's.
         locked(&self.baseline).ignore(unfinished.receipt.file_name());
+        self.record_unfinished(&unfinished.receipt);
         let closed = unfinished.close(result, &self.receipts(), &self.hosts());
         closed.map_err(|error: ReceiptError| ObserveError::from(error).into())
     }
 
     /// Call it when a command that changes something has succeeded, also with nothing to do. That
-    /// ends the unfinished run which it has continued. Further calls do nothing.
+    /// ends the unfinished run which it has continued, and adds the command to the cluster's record.
+    /// Further calls do nothing.
     pub fn succeeded(&self) {
-        self.closing.call_once(|| self.close_continued());
+        self.closing.call_once(|| {
+            self.close_continued();
+            self.record_success();
+        });
     }
 
     fn close_continued(&self) {

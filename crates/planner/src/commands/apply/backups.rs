@@ -1,14 +1,17 @@
 //! Plans the phase that keeps the schedule of `backup:` in step with the cluster's hosts.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use etcdha_inventory::node_setup::{BackupJobs, NodeSetup};
 use etcdha_model::request::SnapshotRequest;
-use etcdha_model::{BackupSpec, ClusterSpec, Refusal, RefusalId};
+use etcdha_model::{BackupSpec, ClusterSpec, Refusal, RefusalId, file_text};
 use etcdha_steps::Plan;
 
 use crate::Planning;
 use crate::commands::schedule::{self, ScheduleError, ScheduleRequest, plan_leftovers, with_state};
+use crate::commands::schedule::{JobFile, SERVICE, recipients_in};
 use crate::guards::known::require_present;
 use crate::request::NodesRequest;
 
@@ -78,8 +81,27 @@ fn install(spec: &ClusterSpec, backup: &BackupSpec, jobs: &BackupJobs) -> Result
         plan.notes.extend(declared.warnings());
         plan.differences
             .push(format!("Backups are saved to {}.", backup.location));
+        plan.differences.extend(changed_recipients(backup, jobs));
     }
     Ok(plan)
+}
+
+/// Says who can open the backups afterwards and could not before, and the other way round.
+fn changed_recipients(backup: &BackupSpec, jobs: &BackupJobs) -> Vec<String> {
+    let unit = Path::new(JobFile::Systemd.default_directory()).join(SERVICE);
+    let units = jobs
+        .hosts
+        .iter()
+        .filter_map(|host| host.services.contents(&unit));
+    let before = BTreeSet::from_iter(units.flat_map(|bytes| recipients_in(&file_text(bytes))));
+    let after = BTreeSet::from_iter(backup.recipients.iter().cloned());
+    let added = after
+        .difference(&before)
+        .map(|it| format!("New backups can be opened by {it}."));
+    let removed = before.difference(&after);
+    added
+        .chain(removed.map(|it| format!("New backups can't be opened by {it}.")))
+        .collect()
 }
 
 fn refusal(error: ScheduleError) -> Refusal {

@@ -35,6 +35,7 @@ pub mod newcomers;
 pub mod order;
 pub mod preflight;
 pub mod preparation;
+pub mod repair;
 pub mod reset;
 pub mod stage;
 pub mod still_used;

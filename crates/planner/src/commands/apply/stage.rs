@@ -9,7 +9,7 @@ use etcdha_steps::{Action, Plan, SetDrained, Step, Target};
 
 use super::{
     absent, addons, backups, certificates, clients, dns, front_end, http_proxy, join, kube_proxy,
-    preparation, wipe,
+    preparation, repair, wipe,
 };
 use crate::Planning;
 use crate::commands::frontend::published;
@@ -144,7 +144,7 @@ impl Stage {
         let setup = &inventory.node_setup;
         // An etcd without Kubernetes has some of these phases, but no nodes.
         let nodes = || require_nodes(inventory).map(|(_, nodes)| nodes);
-        let plan = match self {
+        let mut plan = match self {
             Self::Packages => preparation::packages(request, nodes()?, setup)?,
             Self::Preflight => of_steps(join::preflight(request, nodes()?)),
             Self::Prepare => preparation::hosts(spec, setup)?,
@@ -178,6 +178,9 @@ impl Stage {
             Self::Encryption => super::components::encryption::plan(request, inventory)?,
             Self::Schedule => backups::plan(request, setup)?,
         };
+        if let Some(broken) = &request.repaired {
+            repair::limit(&mut plan, self, broken);
+        }
         Ok(Plan {
             headline: self.headline().to_owned(),
             ..plan

@@ -28,6 +28,7 @@ pub(crate) fn listed(name: &str, is_control_plane: bool) -> ListedNode {
         address: None,
         is_control_plane,
         is_ready: true,
+        is_cordoned: false,
     }
 }
 

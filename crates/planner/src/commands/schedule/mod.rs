@@ -16,6 +16,7 @@
 mod declared;
 mod host_files;
 mod install;
+mod installed_flags;
 mod job;
 mod remove;
 mod request;
@@ -29,6 +30,7 @@ pub use install::{
     FOLLOWER, InstallRequest, JobFile, PACKAGED_UNITS, POD, SERVICE, ScheduleHost, TIMER,
     follower_link, next_commands, plan, rendered, timer_link,
 };
+pub use installed_flags::{endpoints_in, recipients_in};
 pub use job::{JobAccess, JobSettings, default_jitter};
 pub use remove::{
     InstalledSchedule, job_files, pause, plan_removal, removal_from_leaving, resumption,

@@ -6,6 +6,7 @@
 //! backups and leftovers. Text, JSON, HTML and metrics are renderings of one `Examination`. The rules
 //! of the offline checkers have their own type, with positions in files, and are converted here.
 
+mod applied;
 mod files;
 mod findings;
 mod hosts;
@@ -89,6 +90,7 @@ impl Examination {
             ..Self::default()
         };
         found.add_runs(inventory);
+        found.findings.extend(applied::findings(inventory, spec));
         found.add_hosts(inventory, spec);
         found.findings.extend(settings::findings(inventory, spec));
         found.add_schedules(inventory);

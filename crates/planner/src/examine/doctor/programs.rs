@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use etcdha_formats::datadir::member_id;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::programs::{Service, ServiceRole, ServiceState};
-use etcdha_model::{ClusterSpec, Role, bytes};
+use etcdha_model::{ClusterSpec, MemberId, Role, bytes};
+use jiff::Timestamp;
 
 use super::Examination;
 use super::requests::failed_requests;
@@ -15,6 +17,9 @@ use crate::damage::programs::{ensure_harmless_start, stuck_components, unless_wr
 use crate::examine::diagnose::SEGMENT_BYTES;
 use crate::findings::{Finding, FindingId, Fix, Layer};
 use crate::request::{AddRequest, RemoveRequest, WorkflowRequest};
+
+/// For this long after a member was added by hand, somebody may be preparing its host.
+const JUST_ADDED_SECONDS: i64 = 3600;
 
 impl Examination {
     pub(super) fn add_programs(&mut self, inventory: &Inventory, spec: &ClusterSpec) {
@@ -245,8 +250,21 @@ fn never_started(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
             "somebody has added the member {id} at {}, and it has never started",
             urls.join(", ")
         );
-        Finding::new(FindingId::MemberNeverStarted, message)
-            .with_request(Request::Remove(RemoveRequest::new(&id)))
+        let finding = Finding::new(FindingId::MemberNeverStarted, message)
+            .with_request(Request::Remove(RemoveRequest::new(&id)));
+        if was_just_added(id, urls, inventory.collected_at) {
+            finding.with_condition("if nobody is about to start it")
+        } else {
+            finding
+        }
     });
     findings.collect()
+}
+
+/// etcd keeps no time of an addition, but computes the member's id from it. So the seconds around now
+/// are tried, the later ones because the clock of that host may be ahead.
+fn was_just_added(id: MemberId, mut peer_urls: Vec<String>, now: Timestamp) -> bool {
+    peer_urls.sort();
+    let mut seconds = now.as_second() - JUST_ADDED_SECONDS..=now.as_second() + JUST_ADDED_SECONDS;
+    seconds.any(|second| member_id(&peer_urls, &second.to_string()) == id.0)
 }

@@ -2,9 +2,15 @@
 //!
 //! Invariant: it never discards writes, removes a host that is merely unreachable, or changes a release.
 //! So each kind of request has to be allowed here by name, and advice with a condition is for a person.
+//!
+//! It never carries out an edit of the cluster file either. Repairs get the settings that were last
+//! applied, and a file without the hosts of [`Examination::hosts_outside_the_cluster`]. Where the
+//! cluster has no record of those settings, a repair that would write them to healthy hosts is left out.
 
 use etcdha_inventory::Inventory;
+use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::nodes::is_node;
+use etcdha_model::{NodeName, Section};
 use etcdha_pki::check::Rule;
 
 use super::Examination;
@@ -39,6 +45,20 @@ impl Examination {
     /// Returns the repairs that need no person, the most urgent first. `has_backup` is true if the
     /// operator has given what is needed to open a backup.
     pub fn repairs(&self, inventory: &Inventory, has_backup: bool) -> Vec<Repair<'_>> {
+        let mut repairs = self.candidates(inventory, has_backup);
+        repairs.retain(|repair| self.reason_to_withhold(repair, inventory).is_none());
+        repairs
+    }
+
+    /// Returns the repairs that would need no person under other circumstances, each with the reason.
+    pub fn withheld_repairs(&self, inventory: &Inventory) -> Vec<(Repair<'_>, &'static str)> {
+        let candidates = self.candidates(inventory, false).into_iter();
+        candidates
+            .filter_map(|it| self.reason_to_withhold(&it, inventory).map(|why| (it, why)))
+            .collect()
+    }
+
+    fn candidates(&self, inventory: &Inventory, has_backup: bool) -> Vec<Repair<'_>> {
         let urgent = grouped(&self.findings)
             .into_iter()
             .filter(|group| group.danger != Danger::Notice);
@@ -57,6 +77,59 @@ impl Examination {
         repairs
             .filter(|it| !inventory.is_held_by_run() || it.cause.id == FindingId::RunUnfinished)
             .collect()
+    }
+
+    fn reason_to_withhold(
+        &self,
+        repair: &Repair<'_>,
+        inventory: &Inventory,
+    ) -> Option<&'static str> {
+        let requests = || repair.commands.iter().map(|command| &command.request);
+        let mut cordoned = inventory
+            .control_plane
+            .known()
+            .into_iter()
+            .flat_map(|it| &it.cordoned);
+        if cordoned.any(|name| self.would_change(repair, name)) {
+            return Some("its Node is cordoned, so somebody may be working on it");
+        }
+        let needs_all_hosts =
+            |request: &Request| !matches!(request, Request::Repair(_) | Request::Setup(_));
+        if lacks_members(inventory) && requests().any(needs_all_hosts) {
+            return Some(
+                "the cluster has members that the cluster file lacks, so the file may be old",
+            );
+        }
+        let is_unrecorded = |section| {
+            !inventory
+                .runs
+                .known()
+                .is_some_and(|it| it.applied.knows(section))
+        };
+        requests()
+            .filter_map(section_written_by)
+            .any(is_unrecorded)
+            .then_some(
+                "the cluster has no record of whether these settings of the file were applied",
+            )
+    }
+
+    fn would_change(&self, repair: &Repair<'_>, name: &NodeName) -> bool {
+        let is_about = |finding: &Finding| finding.node.as_deref() == Some(name.as_str());
+        // `apply` sets up every node that needs it, whichever one it was advised for.
+        let is_set_up_by = |command: &Command| {
+            command.request == WorkflowRequest::Apply.into()
+                && self
+                    .findings
+                    .iter()
+                    .any(|it| it.id == FindingId::NodeNotSetUp && is_about(it))
+        };
+        let names = |command: &Command| command.arguments().iter().any(|it| it == name.as_str());
+        is_about(repair.cause)
+            || repair
+                .commands
+                .iter()
+                .any(|it| names(it) || is_set_up_by(it))
     }
 
     /// Returns the advised commands that only the operator may decide on, each with what it costs.
@@ -113,13 +186,11 @@ impl Examination {
                     *knows_address && self.has_most_members()
                 }
 
+                // As a repair, it only sets up again what is broken.
                 WorkflowRequest::Apply => {
                     inventory.etcd.known().is_some_and(|view| view.has_quorum)
-                        && !self.would_join_new_hosts(inventory)
-                        && Self::would_apply_only_add(inventory)
                 }
-                // The run may be an `apply`, which reads the cluster file again.
-                WorkflowRequest::Resume => Self::would_apply_only_add(inventory),
+                WorkflowRequest::Resume => true,
                 _ => false,
             },
             Request::Snapshot(request) => {
@@ -149,47 +220,63 @@ impl Examination {
                 <= 1
     }
 
-    /// Returns true if the cluster file names a host that nothing shows to have been a node. Adding that
-    /// is no repair, unless the cluster is in the middle of growing, and needs it for a third vote.
-    fn would_join_new_hosts(&self, inventory: &Inventory) -> bool {
-        let is_broken = |node: &TriedNode<'_>| {
-            self.findings.iter().any(|it| {
-                it.id == FindingId::NodeNotSetUp && it.node.as_deref() == Some(node.name().as_str())
-            })
+    /// Returns the hosts of the cluster file that were removed, or that nothing shows to have been
+    /// part of the cluster. To add them is no repair.
+    pub fn hosts_outside_the_cluster(&self, inventory: &Inventory) -> Vec<NodeName> {
+        let runs = inventory.runs.known().cloned().unwrap_or_default();
+        let is_being_set_up = |node: &TriedNode<'_>| {
+            let is_about = |it: &&Finding| it.node.as_deref() == Some(node.name().as_str());
+            let mut unfinished = runs.unfinished.iter().flat_map(|run| &run.nodes);
+            self.findings
+                .iter()
+                .filter(is_about)
+                .any(|it| it.id == FindingId::NodeNotSetUp)
+                || unfinished.any(|name| name == node.name().as_str())
         };
-        let is_growing = inventory
-            .etcd
-            .known()
-            .is_some_and(|view| view.voters().count() == 1)
-            && TriedNode::all(inventory).any(|node| is_broken(&node) && !node.member.is_worker());
-        let mut nodes =
-            TriedNode::all(inventory).filter(|node| is_node(node.member) && !is_broken(node));
-        nodes.any(|node| {
-            if node.member.is_worker() {
-                !node.health.has_joined
-            } else {
-                !node.has_control_plane() && !is_growing
-            }
-        })
+        let new =
+            TriedNode::all(inventory).filter(|it| is_new(inventory, *it) && !is_being_set_up(it));
+        let removed = runs.applied.removed_hosts.iter().map(|it| it.name.clone());
+        new.map(|node| node.name().clone()).chain(removed).collect()
     }
+}
 
-    /// `apply` also removes nodes, and changes releases and settings, if the cluster file says so.
-    fn would_apply_only_add(inventory: &Inventory) -> bool {
-        let Some(spec) = &inventory.declared else {
-            return false;
-        };
-        let differs = |id: FindingId| {
-            matches!(
-                id,
-                FindingId::ReleaseNotInFile
-                    | FindingId::ReleasesDiffer
-                    | FindingId::SetupDiffers
-                    | FindingId::HostUnreachable
-            )
-        };
-        // An ignored finding is as true as any other.
-        let all = Self::of(inventory, spec, &[]).findings;
-        spec.absent.is_empty() && !all.iter().any(|finding| differs(finding.id))
+/// Only the cluster can say that it does not know a host. While it is silent, no host counts as new.
+fn is_new(inventory: &Inventory, node: TriedNode<'_>) -> bool {
+    let view = inventory.etcd.known().filter(|view| view.has_quorum);
+    let Some((spec, view)) = inventory.declared.as_ref().zip(view) else {
+        return false;
+    };
+    let is_listed = view
+        .members
+        .iter()
+        .any(|it| is_listed_as(spec, node.member, it));
+    let has_files = node.host.setup.known().is_some() || node.has_control_plane();
+    let has_no_node = !is_node(node.member) || node.is_registered(inventory) == Some(false);
+    let is_worker = node.member.is_worker() && node.health.has_joined;
+    has_no_node && !(is_listed || has_files || is_worker)
+}
+
+/// Returns true if a member runs that the cluster file does not name.
+fn lacks_members(inventory: &Inventory) -> bool {
+    let Some((spec, view)) = inventory.declared.as_ref().zip(inventory.etcd.known()) else {
+        return false;
+    };
+    let mut started = view
+        .voters()
+        .filter(|it| it.info.has_started() && !it.is_leftover());
+    // A member whose address has changed is still known by its name.
+    started.any(|listed| {
+        let mut nodes = spec.members.iter();
+        !nodes.any(|it| it.etcd_name() == listed.info.name || is_listed_as(spec, it, listed))
+    })
+}
+
+/// Returns the section of the cluster file from which a request writes files to the hosts.
+fn section_written_by(request: &Request) -> Option<Section> {
+    match request {
+        Request::Snapshot(SnapshotRequest::InstallSchedule { .. }) => Some(Section::Backup),
+        Request::FrontEnd(FrontEndRequest::Install { .. }) => Some(Section::FrontEnd),
+        _ => None,
     }
 }
 

@@ -13,11 +13,11 @@ mod followers;
 pub(super) mod survival;
 
 use crate::request::SnapshotRequest;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_inventory::{Access, Inventory, Schedule};
-use etcdha_model::{ClientUrl, ClusterSpec, Host};
+use etcdha_model::{ClientUrl, ClusterSpec, Host, NodeName};
 use jiff::Timestamp;
 
 use crate::findings::{Finding, FindingId};
@@ -100,7 +100,7 @@ fn undeclared(inventory: &Inventory) -> Vec<Finding> {
         let mut rows = inventory.apiserver_rows().iter();
         let has_apiserver = rows.any(|row| row.node == name.as_str() && !row.pod.is_absent());
         // A node that has yet to join gets its schedule then.
-        if !has_apiserver && host.setup.known().is_none() {
+        if (!has_apiserver && host.setup.known().is_none()) || inventory.has_left(member) {
             return None;
         }
         let schedules = match host.access.known()? {
@@ -114,12 +114,37 @@ fn undeclared(inventory: &Inventory) -> Vec<Finding> {
         } else if schedules.iter().all(|it| has_lost_members(spec, it)) {
             "backup job that knows a member's present address"
         } else {
-            return None;
+            return other_recipients(name, schedules, &backup.recipients);
         };
         let message = format!("{name} has no {what}, although the cluster file declares one");
         Some(Finding::new(FindingId::ScheduleMissing, message).with_request(INSTALL_DECLARED))
     });
     lacking.collect()
+}
+
+/// Reports a host whose backups others can open than the cluster file says.
+fn other_recipients(
+    name: &NodeName,
+    schedules: &[Schedule],
+    declared: &[String],
+) -> Option<Finding> {
+    let is_declared = |it: &[String]| BTreeSet::from_iter(it) == BTreeSet::from_iter(declared);
+    let mut installed = schedules.iter().filter_map(|it| it.recipients.as_deref());
+    let message = match installed.find(|it| !is_declared(it))? {
+        [] => {
+            format!("{name} does not encrypt its backups, although the cluster file has recipients")
+        }
+        others => format!(
+            "{name} encrypts its backups for {}, and the cluster file does not say so",
+            others.join(" and ")
+        ),
+    };
+    let finding = Finding::new(FindingId::RecipientsDiffer, message);
+    Some(
+        finding
+            .with_condition("if the cluster file is right")
+            .with_request(INSTALL_DECLARED),
+    )
 }
 
 /// Returns true if a job connects only to addresses that no member has, as after the only one has moved.
@@ -237,6 +262,13 @@ mod tests {
             }]);
             assert_eq!(undeclared(&inventory).len(), findings);
         }
+        inventory.hosts[1].schedules = Fact::Known(vec![Schedule {
+            follower: Some(etcdha_inventory::Follower::default()),
+            recipients: Some(vec!["age1old".to_owned()]),
+            ..Schedule::default()
+        }]);
+        let message = &undeclared(&inventory)[1].message;
+        assert!(message.starts_with("m2 encrypts its backups for age1old"));
     }
 
     #[test]

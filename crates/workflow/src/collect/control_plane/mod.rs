@@ -187,6 +187,13 @@ fn add_registrations(
         .map(|(member, _)| *member)
         .filter(is_unlabelled);
     facts.unlabelled_masters = unlabelled.map(|member| member.name.clone()).collect();
+    let is_cordoned = |member: &&MemberSpec| {
+        nodes
+            .iter()
+            .any(|node| node.is_cordoned && is_node_of(member, node))
+    };
+    let cordoned = spec.members.iter().filter(is_cordoned);
+    facts.cordoned = cordoned.map(|member| member.name.clone()).collect();
     facts.registered = Some(registered.map(|member| member.name.clone()).collect());
 }
 

@@ -7,9 +7,9 @@ mod telemetry;
 
 pub use declare::{Declaration, declare_encrypted};
 pub use empty_start::last_before_empty_start;
-pub(crate) use observe::observe_bare_hosts;
 pub use observe::{
     add_leftovers, find_installed, observe_members, observe_members_after_edit,
     observe_this_machine,
 };
+pub(crate) use observe::{installed_recipients, observe_bare_hosts};
 pub use telemetry::{Telemetry, last_run, last_saved, record_run};

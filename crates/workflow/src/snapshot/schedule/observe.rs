@@ -1,5 +1,6 @@
 //! Collects the backup jobs of hosts, and the files that a schedule names. It changes nothing.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ use etcdha_manifest::snapshot_job::STATUS_DIR;
 use etcdha_model::{MemberSpec, Role};
 use etcdha_planner::commands::schedule::{
     COPIED_NAMES, COPIES, FOLLOWER, JobFile, PACKAGED_UNITS, SERVICE, ScheduleRequest, TIMER,
-    carried_path, is_carried, job_files,
+    carried_path, is_carried, job_files, recipients_in,
 };
 use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_steps::FileToPut;
@@ -172,6 +173,17 @@ pub fn find_installed(node: &Node) -> Result<JobHost, FileError> {
     copies.retain(|path| is_carried(path) || COPIED_NAMES.iter().any(|name| path.ends_with(name)));
     add_files(services, node, copies)?;
     Ok(host)
+}
+
+/// Returns the recipients of the jobs on the hosts that can be read.
+pub(crate) fn installed_recipients(spec: &Cluster) -> Vec<String> {
+    let hosts = parallel_map(spec.backup_hosts(), |it| find_installed(&spec.node(it)));
+    let files = hosts
+        .iter()
+        .flatten()
+        .flat_map(|it| it.services.files.values());
+    let named = files.flat_map(|file| recipients_in(&String::from_utf8_lossy(&file.bytes)));
+    Vec::from_iter(BTreeSet::from_iter(named))
 }
 
 /// Returns a host of which nothing that is installed has been read.

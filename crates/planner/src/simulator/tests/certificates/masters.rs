@@ -159,6 +159,7 @@ pub(crate) fn inventory() -> Inventory {
             address: None,
             is_control_plane: true,
             is_ready: true,
+            is_cordoned: false,
         });
     }
     found
