@@ -31,6 +31,7 @@ mod host_faults;
 mod host_identity;
 mod kubeadm;
 mod kubernetes;
+mod leaks;
 mod maintenance;
 mod matrix;
 mod member_add;

@@ -7,7 +7,7 @@ mod external_ca;
 mod inherited;
 mod monitoring;
 mod prediction;
-mod releases;
+pub(crate) mod releases;
 mod restart;
 mod single_master;
 mod space;

@@ -14,7 +14,7 @@ use crate::takeover::fixture::{NAMES, assert_has, etcdha, shell};
 use crate::takeover::layouts::Layout;
 
 /// Puts a release on all hosts, and returns the flags that name it.
-pub(super) fn install(hosts: &Masters, program: &Path) -> String {
+pub(crate) fn install(hosts: &Masters, program: &Path) -> String {
     let version = etcd_version(program).unwrap();
     let path = format!("/opt/etcd-{version}/etcd");
     for name in NAMES {

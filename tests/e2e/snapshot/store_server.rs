@@ -135,6 +135,22 @@ impl StoreServer {
         self.request(&[], key)
     }
 
+    /// Returns each object's key and contents. One that is deleted meanwhile is empty.
+    pub(crate) fn objects(&self) -> Vec<(String, Vec<u8>)> {
+        let (mut open, mut found) = (self.keys(""), Vec::new());
+        while let Some(key) = open.pop() {
+            let below = self.keys(&key);
+            if below.iter().any(|name| name == "xl.meta") {
+                let url = format!("http://{}/{BUCKET}/{key}", self.address);
+                let output = Self::client().args(["--silent", &url]).output();
+                found.push((key, output.unwrap().stdout));
+            } else {
+                open.extend(below.iter().map(|name| format!("{key}/{name}")));
+            }
+        }
+        found
+    }
+
     pub(super) fn put(&self, key: &str, file: &Path) {
         self.request(&["--upload-file", file.to_str().unwrap()], key);
     }
