@@ -225,7 +225,7 @@ fn a_renewal_is_undone_byte_for_byte_with_mode_and_owner() {
 }
 
 #[test]
-fn a_rollback_backs_up_the_keys_that_it_removes_or_replaces() {
+fn a_rollback_backs_up_a_key_that_it_replaces_but_leaves_a_new_host_none() {
     let hosts = Hosts::new();
     hosts.issued("m2");
     let plan = [leaf("m1"), hosts.renewal("m2", false)];
@@ -235,7 +235,8 @@ fn a_rollback_backs_up_the_keys_that_it_removes_or_replaces() {
     for (on, key) in new_keys {
         assert_ne!(hosts.read(on, KEY).as_ref(), Some(&key));
         let name = etcdha_host::node::backup_name(Path::new(KEY), &sha256(&key));
-        assert_eq!(hosts.read(on, &format!("/backups/{name}")), Some(key));
+        let expected = (on == "m2").then_some(key);
+        assert_eq!(hosts.read(on, &format!("/backups/{name}")), expected);
     }
 }
 

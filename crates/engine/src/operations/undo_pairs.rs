@@ -58,10 +58,8 @@ impl WrittenFile<'_> {
 
     fn undo(self, context: &Context) -> Result<(), StepError> {
         match self {
-            Self::Created(file) => {
-                backup::back_up_new_key(context, &file.on, &file.path)?;
-                Ok(files::remove(&context.path(&file.on, &file.path)?)?)
-            }
+            // A copy of this key would give a host access that has not joined after all.
+            Self::Created(file) => Ok(files::remove(&context.path(&file.on, &file.path)?)?),
             Self::Replaced(file) => {
                 backup::back_up_new_key(context, &file.on, &file.path)?;
                 backup::restore_backup(context, &file.on, &file.path, &file.before)

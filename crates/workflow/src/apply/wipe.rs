@@ -42,11 +42,10 @@ pub(super) fn observe(
     }
     if has_member {
         host.member = member(request, entry)?;
-    } else if !entry.is_worker() {
-        let staying = staying_hosts(spec, entry, leaving);
-        let backup_dir = &request.remove.backup_dir;
-        departure::add_other_secrets(&mut host, &spec.node(entry), &staying, backup_dir)?;
     }
+    let staying = staying_hosts(spec, entry, leaving);
+    let backup_dir = &request.remove.backup_dir;
+    departure::add_other_secrets(&mut host, &spec.node(entry), &staying, backup_dir)?;
     if is_node(entry) {
         host.node = Some(node(spec, entry, certificates_dir)?);
     }

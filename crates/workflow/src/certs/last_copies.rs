@@ -77,10 +77,10 @@ pub(crate) fn keys_in(node: &Node, directory: &Path) -> Result<Vec<KeyFile>, Fil
     let irreplaceable = Vec::from_iter(irreplaceable(&found).map(|file| &file.path));
     let keys = found.iter().filter_map(|file| {
         let is_replaceable = !irreplaceable.contains(&&file.path);
-        let has_key = inspect::read(file.contents.as_ref().ok()?)
-            .private_keys()
-            .next()
-            .is_some();
+        let bytes = file.contents.as_ref().ok()?;
+        let is_kubeconfig_with_key = memchr::memmem::find(bytes, b"client-key-data").is_some();
+        let has_key =
+            is_kubeconfig_with_key || inspect::read(bytes).private_keys().next().is_some();
         (has_key || !is_replaceable).then_some(KeyFile {
             path: directory.join(file.path.file_name()?),
             is_replaceable,

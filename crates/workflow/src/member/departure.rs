@@ -17,6 +17,7 @@ use etcdha_pki::inspect::{self, CertificateFacts, signed_by};
 use etcdha_pki::{ca_paths_of, kinds_of};
 use etcdha_planner::commands::schedule::{ENVIRONMENT_FILE, plan_leftovers, removal_from_leaving};
 use etcdha_planner::member_files::pair_in;
+use etcdha_steps::StoreCa;
 
 use crate::Cluster;
 use crate::certs::last_copies::{has_copy, keys_in, staying_hosts};
@@ -92,6 +93,13 @@ fn add_ca_key(
     let Some(own) = digest(node.path(&path))? else {
         return Ok(());
     };
+    for retired in retired_keys(node, &path)? {
+        if has_copy(node, &retired, staying)? {
+            host.secrets.push(retired);
+        } else {
+            host.kept_keys.push(retired);
+        }
+    }
     let is_signing_key = || digest(spec.hosts.resolve(&signing)).is_ok_and(|it| it == Some(own));
     if has_copy(node, &path, staying)? || (named.is_none() && is_signing_key()) {
         host.secrets.push(path);
@@ -99,6 +107,15 @@ fn add_ca_key(
         host.kept_keys.push(path);
     }
     Ok(())
+}
+
+/// Lists the keys that rotations have left beside the one at `path`.
+fn retired_keys(node: &Node, path: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let prefix = format!("{name}{}", StoreCa::KEPT_MARKER);
+    let mut names = files::list(node.path(path.with_file_name("")))?;
+    names.retain(|it| it.starts_with(&prefix));
+    Ok(names.iter().map(|it| path.with_file_name(it)).collect())
 }
 
 /// Adds the pairs that the cluster's CA has signed. A certificate goes with its key, because no
