@@ -41,6 +41,7 @@ mod mistakes;
 mod node_boot;
 mod node_check;
 mod odd_hosts;
+mod old_files;
 mod one_run;
 mod operator;
 mod over_ssh;
