@@ -11,7 +11,7 @@ use crate::guide::words;
 use crate::support::{TIMEOUT, json};
 
 const RESTORE: &str = "restore backups/ --identity backup.key --yes";
-pub(super) const REVOKED: &str = "/etc/etcd/shared/ca.crl";
+pub(super) const REVOKED: &str = "/etc/etcd/pki/ca.crl";
 const TOKEN_KEY: &str = "/etc/etcd/shared/token";
 
 pub(super) fn discovered(layout: Layout) -> Installed {
@@ -31,7 +31,7 @@ pub(super) fn back_up(cluster: &Installed) {
     etcdha(&cluster.hosts, 0, &save);
 }
 
-/// Revokes the certificate that a member has as a client, and gives all members the new list.
+/// Revokes the certificate that a member has as a client.
 fn revoke_client(cluster: &Installed, name: &str) {
     let (hosts, e1) = (&cluster.hosts, cluster.hosts.host("e1"));
     let [.., client] = cluster.layout.certificates(hosts.host(name)).unwrap();
@@ -45,10 +45,6 @@ fn revoke_client(cluster: &Installed, name: &str) {
         .unwrap();
     etcdha(hosts, 0, &format!("certs renew {name} --new-key --yes"));
     etcdha(hosts, 0, "certs revoke stolen.crt --yes");
-    for host in NAMES.map(|name| hosts.host(name)) {
-        shell(host, "mkdir -p /etc/etcd/shared");
-        fs::copy(e1.path("/etc/etcd/pki/ca.crl"), host.path(REVOKED)).unwrap();
-    }
 }
 
 /// Asserts that every member rejects the certificate that was revoked last.
@@ -139,11 +135,12 @@ fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
     let cluster = discovered(Layout::Script);
     let hosts = &cluster.hosts;
     revoke_client(&cluster, "e1");
-    // The cluster file does not know these flags.
+    // The cluster file does not know this flag.
     for host in NAMES.map(|name| hosts.host(name)) {
+        shell(host, "mkdir -p /etc/etcd/shared");
         host.write(TOKEN_KEY, "only for this test").unwrap();
         let script = format!(
-            "chmod 600 {TOKEN_KEY}; printf '%s\\n' ETCD_CLIENT_CRL_FILE={REVOKED} \
+            "chmod 600 {TOKEN_KEY}; echo \
              ETCD_AUTH_TOKEN=jwt,priv-key={TOKEN_KEY},sign-method=HS256 >>/etc/etcd/etcd.env; \
              systemctl restart etcd"
         );
@@ -161,7 +158,10 @@ fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
     hosts.host("e3").write(REVOKED, "an older list").unwrap();
     let refused = etcdha(hosts, 3, "member replace e3 --yes");
     assert_has(&refused, &format!("e3 has another {REVOKED} than e1"));
-    shell(hosts.host("e3"), "rm -r /etc/etcd/shared");
+    shell(
+        hosts.host("e3"),
+        &format!("rm -r /etc/etcd/shared {REVOKED}"),
+    );
     etcdha(hosts, 0, "member replace e3 --yes");
     for name in NAMES {
         let host = hosts.host(name);
@@ -188,11 +188,6 @@ fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
 pub(super) fn with_revocation_list() -> Installed {
     let cluster = discovered(Layout::Script);
     revoke_client(&cluster, "e1");
-    let script =
-        format!("echo ETCD_CLIENT_CRL_FILE={REVOKED} >>/etc/etcd/etcd.env; systemctl restart etcd");
-    for name in NAMES {
-        shell(cluster.hosts.host(name), &script);
-    }
     cluster
 }
 
