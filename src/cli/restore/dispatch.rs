@@ -7,6 +7,7 @@ use etcdha_inventory::Inventory;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{NodeName, RefusalId, hex};
 use etcdha_planner::commands::restore::choice::{Choice, Goal, Intent, Procedure, choose};
+use etcdha_planner::commands::restore::origin;
 use etcdha_planner::commands::restore::rebuild::{Target, decide, target};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::ClusterFile;
@@ -134,7 +135,12 @@ fn cluster_file(
     let files = if own.is_none() { backup.files()? } else { None };
     let file = RebuildFile::choose(own, files.map(|it| &it.opened), &args.rebuild.new_hosts());
     let file = file.map_err(cluster_source::file_error)?;
-    file.ok_or_else(|| cluster_source::no_file().detail("the backup has none either"))
+    let file =
+        file.ok_or_else(|| cluster_source::no_file().detail("the backup has none either"))?;
+    if file.contents.is_from_backup() && !args.rebuild.allow_unproven_origin {
+        origin::ensure_runs_nothing_here(&file.file.checked.spec)?;
+    }
+    Ok(file)
 }
 
 impl Restore<'_> {

@@ -46,8 +46,8 @@ pub(super) struct RebuildArgs {
     #[arg(long, value_name = "CHECKS", value_delimiter = ',')]
     ignore_preflight_errors: Vec<String>,
 
-    /// Use the files of a backup whose signature is wrong, or is missing although the cluster's jobs
-    /// sign. They are used as root
+    /// Use a backup that may be forged, such as one whose signature is wrong or missing. Its files
+    /// are used as root
     #[arg(long)]
     pub(super) allow_unproven_origin: bool,
 

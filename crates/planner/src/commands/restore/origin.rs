@@ -5,7 +5,8 @@
 
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_inventory::backup_files::{KnownKeys, Signing};
-use etcdha_model::{Refusal, RefusalId};
+use etcdha_model::request::SnapshotRequest;
+use etcdha_model::{ClusterSpec, Refusal, RefusalId, advice};
 
 /// The parts of a backup that a restore uses.
 #[derive(Clone, Copy, Debug)]
@@ -103,6 +104,25 @@ pub fn check(
     ))
 }
 
+/// Checks the cluster file of a backup. It is used to reach the hosts, and so before any signature can
+/// be compared with their CAs, and before the operator has seen a plan.
+///
+/// # Errors
+/// `backup-origin-unproven`, if it names a program to run on the operator's machine.
+pub fn ensure_runs_nothing_here(spec: &ClusterSpec) -> Result<(), Refusal> {
+    if spec.ssh.command.is_none() {
+        return Ok(());
+    }
+    Err(Refusal::new(
+        RefusalId::BackupOriginUnproven,
+        "the backup's cluster file has ssh.command, which would run on this machine",
+        advice!(
+            "get that file with {}, read it, and name it with --config",
+            SnapshotRequest::Extract
+        ),
+    ))
+}
+
 fn proven(signer: &str, backup: UsedBackup<'_>) -> String {
     let rest = if backup.data.is_some_and(|data| data.has_segments) {
         " The writes after its snapshot come from segments, whose origin is unproven."
@@ -176,6 +196,15 @@ mod tests {
         };
         assert!(said(&[&ours], continued, &known).ends_with("segments, whose origin is unproven."));
         assert!(said(&[&ours], data(&ours), &KnownKeys::default()).contains("is unproven"));
+    }
+
+    #[test]
+    fn a_backup_can_not_name_the_ssh_client() {
+        let mut spec = etcdha_examples::spec_of(1);
+        ensure_runs_nothing_here(&spec).unwrap();
+        spec.ssh.command = Some("own-client".into());
+        let refusal = ensure_runs_nothing_here(&spec).unwrap_err();
+        assert!(refusal.what.contains("ssh.command"));
     }
 
     #[test]
