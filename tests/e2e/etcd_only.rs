@@ -236,7 +236,7 @@ fn a_reinstalled_host_joins_again_and_lost_data_is_never_replaced_by_an_empty_cl
         );
     }
     assert_has(&etcdha(hosts, 3, APPLY), "etcdha restore");
-    etcdha(hosts, 0, "restore backups/ --yes");
+    etcdha(hosts, 0, RESTORE);
     assert_tolerates_a_failure(hosts);
 }
 
@@ -252,6 +252,7 @@ fn hosts_that_were_all_reinstalled_get_their_backup_or_on_request_an_empty_clust
     etcdha(hosts, 0, &format!("{RESTORE} --install-etcd etcd"));
     assert_eq!(follow(hosts, &issued, "get word"), "word\nfirst\n");
     assert_tolerates_a_failure(hosts);
+    assert_saves_encrypted_backups(hosts);
     for host in NAMES.map(|name| hosts.host(name)) {
         assert_eq!(user_of_etcd(host), "etcd\n");
         assert!(host.path("/etc/etcd/pki/etcd/ca.key").exists());

@@ -11,6 +11,7 @@ use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{MemberSpec, NodeName, counted};
 use etcdha_planner::commands::apply::defaults::Defaults;
 use etcdha_planner::commands::apply::etcd_changes::postponed;
+use etcdha_planner::commands::apply::stage::Stage;
 use etcdha_planner::commands::apply::{create, etcd_only, order};
 
 use super::create::{Creation, etcd};
@@ -88,7 +89,12 @@ pub(crate) async fn plan_change(
     let differing_fields = fields::check(&request, &mut inventory, is_new)?;
     let ordering = request.ordering(is_new);
     let options = request.rolling().options();
-    let phases = order::of_etcd_only(&ordering, &options, &inventory, &hosts, &absent)?;
+    let phases = if request.is_restoring {
+        // A rebuild has set up the members itself, and leaves their former hosts alone.
+        vec![order::Work::Nodes(Stage::Schedule)]
+    } else {
+        order::of_etcd_only(&ordering, &options, &inventory, &hosts, &absent)?
+    };
     let mut later = Vec::new();
     if ordering.add.existing.no_restart {
         later = postponed(&ordering, &options, &inventory, false)?;

@@ -15,7 +15,7 @@ pub use cluster_file::RebuildFile;
 use etcdha_engine::Events;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::rebuilding::Rebuilding;
-use etcdha_model::{CaFiles, some_of};
+use etcdha_model::{CaFiles, ClusterSpec, some_of};
 use etcdha_planner::commands::restore::rebuild::{
     Phase, Rebuild, RebuildRequest, ensure_silent, name_plan, place_ca,
 };
@@ -102,7 +102,7 @@ pub async fn plan(
     let (mut plan, first_revision, course) = match &request.lost.marker {
         Some(marker) if marker.has_served => {
             let mut rest = None;
-            if request.old_master.is_some() {
+            if has_rest(&request) {
                 rest = Some(Box::new(Box::pin(plan_change(apply, true)).await?));
             }
             let plan = rest.as_ref().map(|rest| rest.plan.clone());
@@ -128,6 +128,15 @@ pub async fn plan(
         keeps_data: request.lost.keeps_data(),
         course,
     })
+}
+
+/// Returns true if phases of `apply` follow: for the other nodes, or for the declared backups.
+fn has_rest(request: &RebuildRequest) -> bool {
+    request.old_master.is_some() || has_only_backups_left(&request.spec)
+}
+
+fn has_only_backups_left(spec: &ClusterSpec) -> bool {
+    spec.backup.is_some() && spec.control_planes().next().is_none()
 }
 
 /// Gives both requests what the backup knows better than the cluster file. Returns warnings.
@@ -184,6 +193,10 @@ impl RebuildRun {
             plan.append_phase(outline(&self.apply, bare)?);
         }
         self.rebuild.describe(&mut plan, &self.inventory)?;
+        if has_only_backups_left(&self.apply.spec) {
+            let note = "The members then get the declared backup jobs.";
+            plan.differences.push(note.to_owned());
+        }
         let course = Course::FromBackup {
             later: plan.steps[first_outlined..].to_vec(),
             planning: Box::new(self),
@@ -212,7 +225,7 @@ impl PlannedRebuild {
                 };
                 (run, _) = Box::pin(phases.apply(&*planning, run, &later, events)).await?;
                 let mut rest = None;
-                if planning.rebuild.request.old_master.is_some() {
+                if has_rest(&planning.rebuild.request) {
                     let change;
                     (run, change) = Box::pin(plan_rest(run, planning.apply, events)).await?;
                     rest = Some(change);
