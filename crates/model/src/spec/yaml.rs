@@ -139,8 +139,9 @@ fn syntax_diagnostic(source: &str, YamlError { at, problem }: YamlError) -> Diag
     };
     let is_read = !matches!(problem, YamlProblem::TooLarge { .. });
     let mut diagnostic = match problem {
-        YamlProblem::DuplicateKey { key, .. } => {
-            Diagnostic::error("", format!("duplicate key {key:?}")).fix("remove one of them")
+        YamlProblem::DuplicateKey { key, first_line } => {
+            let fix = format!("merge it with the one on line {first_line}, or remove one of them");
+            Diagnostic::error("", format!("duplicate key {key:?}")).fix(fix)
         }
         YamlProblem::SecondDocument => {
             Diagnostic::error("", "a second document begins").fix("keep one cluster in one file")

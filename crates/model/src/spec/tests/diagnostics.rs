@@ -223,7 +223,7 @@ fn invalid_yaml_is_reported_with_its_position() {
     Error 3:1: duplicate key "name"
         3 | name: b
           | ^^^^
-    fix: remove one of them
+    fix: merge it with the one on line 2, or remove one of them
     "#);
     insta::assert_snapshot!(report(""), @r"
     Error 1:1: apiVersion is missing
