@@ -32,10 +32,12 @@ use crate::cli::{cluster_source, etcd, secrets};
 
 /// Revoke certificates, and prove that every member refuses them
 ///
-/// Adds them to the CA's revocation list, and gives that to every member. The members then restart in
-/// turn, which ends open connections. One that lacks --client-crl-file and --peer-crl-file gets them, and
-/// so does etcd.extraArgs. The earlier certificates of an application in pki/clients are revoked with
-/// its present one. Replace a certificate that a node still uses first: `etcdha certs renew --new-key`.
+/// Adds them to the CA's revocation list, and gives that to every member. The members then restart
+/// in turn, which ends open connections. One that lacks --client-crl-file and --peer-crl-file gets
+/// them, and so does etcd.extraArgs. The earlier certificates of an application in pki/clients are
+/// revoked with its present one. Replace a certificate that a node still uses first:
+/// `etcdha certs renew --new-key`.
+///
 /// Set the passphrase of an encrypted CA key in ETCDHA_CA_PASSPHRASE or CFSSL_CA_PK_PASSWORD.
 ///
 /// Examples:
