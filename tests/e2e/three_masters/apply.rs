@@ -147,7 +147,9 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
         Ok(())
     })
     .unwrap();
-    assert!(apply(0, &last).contains("May any one master die?  yes"));
+    assert!(apply(3, &last).contains("[brings-back]"));
+    let output = masters.run_expecting(0, &words("apply --yes --no-restart --bring-back m1"));
+    assert!(output.stdout.contains("May any one master die?  yes"));
     has_only(masters, &["m1", "m2", "m4"]);
     // A colleague's copy of the file still has the entry that has removed the first m1.
     let stale = [("m1", absent), ("m2", ""), ("m3", absent), ("m4", "")];

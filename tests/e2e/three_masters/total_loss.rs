@@ -227,7 +227,7 @@ fn after_kubeadm_reset_the_continuous_backup_brings_back_the_last_writes() {
     let held = r#"--patch={"spec": {"holderIdentity": "lost", "leaseDurationSeconds": 36000}}"#;
     let hold = [&["patch"], &lease[..], &[held]].concat();
     masters.kubectl("m1").run(&hold).unwrap();
-    masters.run_expecting(0, &words("snapshot save plain/"));
+    masters.run_expecting(0, &words("snapshot save plain/ --unencrypted"));
     // A segment is closed after ten seconds.
     std::thread::sleep(Duration::from_secs(13));
 
