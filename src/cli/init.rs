@@ -26,10 +26,7 @@ use super::init_hosts::{self, MissingProgram};
 use super::output::json::v1;
 use super::output::{Output, Page, Report, sanitize, wrapped};
 use super::session::Session;
-use super::snapshot::keygen::{KeyFile, ensure_key_file};
-
-/// The name of the backups' key, which is beside the cluster file.
-const BACKUP_KEY: &str = "backup.key";
+use super::snapshot::keygen::{BACKUP_KEY, KeyFile, ensure_key_file};
 
 /// Write a cluster file for hosts that have no cluster yet
 ///

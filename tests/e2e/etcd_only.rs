@@ -66,7 +66,8 @@ fn assert_saves_encrypted_backups(hosts: &Masters) {
         let script = "systemctl is-active etcdha-snapshot.timer; ls /var/backups/etcd/*.age";
         shell(hosts.host(name), script);
     }
-    let verified = etcdha(hosts, 0, "snapshot verify --identity backup.key");
+    // The key is found beside the cluster file.
+    let verified = etcdha(hosts, 0, "snapshot verify");
     assert_has(&verified, "Can be restored");
 }
 

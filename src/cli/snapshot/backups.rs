@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use etcdha_backup::source::SourceRequest;
+use etcdha_backup::source::{SourceRequest, identities};
 use etcdha_backup::store::{
     Holders, SnapshotListing, StoredSnapshot, examine, is_prefix, list_on_host, list_snapshots,
     list_with_segments,
@@ -16,6 +16,7 @@ use etcdha_planner::commands::restore::snapshot_notes::copy_instead_advice;
 use etcdha_workflow::snapshot::files::{is_elsewhere, outlives_host};
 use jiff::Timestamp;
 
+use super::keygen::BACKUP_KEY;
 use super::list::list_error;
 use super::store_args::{StoreArgs, store_error};
 use crate::cli::cluster_source;
@@ -145,6 +146,16 @@ impl Backups {
         let mut backups = Self::on(Host::Local, None, location.clone(), is_directory);
         (backups.request.store, backups.endpoint) = (access, store.endpoint());
         Ok(backups)
+    }
+
+    /// Opens them with the key that the operator has named, or else with the one beside the cluster
+    /// file. A problem with that one must not keep an unencrypted snapshot from being read.
+    pub(super) fn use_identity(&mut self, named: Option<&Path>, session: &Session) {
+        self.request.identity = named.map(Path::to_owned).or_else(|| {
+            let file = cluster_source::read(session).ok()??;
+            let path = file.path.with_file_name(BACKUP_KEY);
+            identities(&path).is_ok().then_some(path)
+        });
     }
 
     fn on(

@@ -14,6 +14,9 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, sanitize};
 
+/// The name of the backups' key, which `init` puts beside the cluster file.
+pub(in crate::cli) const BACKUP_KEY: &str = "backup.key";
+
 /// Make the key that backups are encrypted for, and print its recipient
 ///
 /// The file gets mode 0600, and has the format of age-keygen. Only a restore needs it, so keep it

@@ -41,7 +41,8 @@ pub(in crate::cli) struct SourceArgs {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Compressed or encrypted snapshots")]
 struct UnpackArgs {
-    /// Secret key that the snapshot is encrypted to, from snapshot keygen; mode 0600
+    /// Secret key that the snapshot is encrypted to, from snapshot keygen; mode 0600 [default:
+    /// backup.key beside the cluster file]
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
 
@@ -70,7 +71,7 @@ impl SourceArgs {
 
     pub(in crate::cli) fn find(&self, session: &Session) -> Result<Backups, CliError> {
         let mut backups = Backups::find(self.file.as_ref(), &self.store, session)?;
-        backups.request.identity.clone_from(&self.unpack.identity);
+        backups.use_identity(self.unpack.identity.as_deref(), session);
         backups.request.scratch.clone_from(&self.unpack.scratch);
         Ok(backups)
     }

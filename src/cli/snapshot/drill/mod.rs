@@ -65,7 +65,8 @@ pub(super) struct DrillArgs {
     #[arg(value_name = "PATH", value_parser = store_args::listed_location_parser())]
     path: Option<SnapshotLocation>,
 
-    /// Secret key that the snapshot is encrypted to, from snapshot keygen; mode 0600
+    /// Secret key that the snapshot is encrypted to, from snapshot keygen; mode 0600 [default:
+    /// backup.key beside the cluster file]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     identity: Option<PathBuf>,
 
@@ -191,7 +192,7 @@ fn make_plan(
     let program = find_program(request.etcd.as_deref(), request.search.as_deref())
         .map_err(CliError::refusal)?;
     let mut backups = Backups::find(args.path.as_ref(), &args.store, session)?;
-    backups.request.identity.clone_from(&args.identity);
+    backups.use_identity(args.identity.as_deref(), session);
     backups.request.scratch = Some(args.scratch.clone());
     let (stored, source) = open(&backups, &args.moment, output)?;
     let progress = output.progress(format!("read {}", stored.location));
