@@ -76,7 +76,8 @@ struct CommonArgs {
     #[arg(long, help_heading = "Behaviour")]
     keep_old: bool,
 
-    /// Go on although other clients are connected to etcd, which may be locked out
+    /// Go on although other clients are connected to etcd, or applications still need their new
+    /// files. They may be locked out
     #[arg(long, help_heading = "Behaviour")]
     allow_other_clients: bool,
 
@@ -334,11 +335,11 @@ async fn rotate_etcd_ca(
         let saved = back_up(backups, &command, &access, session, output).await;
         saved.map_err(without_new_backup)?;
     }
+    for sentence in planned.handovers.iter().filter(|_| !flags.dry_run) {
+        output.note(sanitize(sentence));
+    }
     if planned.is_last || flags.dry_run {
         return Ok(ExitCode::Done);
-    }
-    for sentence in &planned.handovers {
-        output.note(sanitize(sentence));
     }
     output.warn(format!(
         "the old CA is still trusted. When all other clients have the new one: {}",

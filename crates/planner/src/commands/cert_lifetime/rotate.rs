@@ -5,7 +5,8 @@
 //! clients time, a first round makes everybody trust both.
 //!
 //! If applications have certificates from etcdha, a run stops after that first round, as with
-//! `--keep-old`: only a person can give them their new files.
+//! `--keep-old`: only a person can give them their new files. `--allow-other-clients` accepts that they
+//! are locked out until then.
 //!
 //! The probes, and etcdha's own connections, use certificates from the new CA for the old keys. Those are
 //! never stored.
@@ -92,9 +93,9 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
             handovers: Vec::new(),
         });
     }
-    let is_stop_due = !was_last && waits_for_applications(request, rotation);
+    let has_handovers = !was_last && waits_for_applications(request, rotation);
     let options = RotateOptions {
-        keep_old: options.keep_old || is_stop_due,
+        keep_old: options.keep_old || (has_handovers && !options.allow_other_clients),
         ..options
     };
     let Progress {
@@ -113,7 +114,7 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
         is_beginning: rotation.begin.is_some(),
         is_last,
         is_for_peers,
-        handovers: if is_stop_due {
+        handovers: if has_handovers {
             handovers(&request.found.stored)
         } else {
             Vec::new()

@@ -97,7 +97,8 @@ impl Course {
             .filter(|_| rotation.record.keys.contains(&Key::EtcdCa))
             .map(|found| super::applications::handovers(&found.stored))
             .unwrap_or_default();
-        let needs_person = !copies.is_empty() || !handovers.is_empty();
+        let needs_person =
+            !copies.is_empty() || !(handovers.is_empty() || rotate.allow_other_clients);
         let was_to_stop = options.interrupted.is_some() && ends_of(options).is_empty();
         let has_not_stopped = done < Some(RotationStage::Use) || was_to_stop;
         let keeps_old = done != Some(RotationStage::Retire)

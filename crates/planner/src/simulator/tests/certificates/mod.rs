@@ -292,6 +292,15 @@ fn a_rotation_stops_for_an_application_wherever_its_first_run_is_killed() {
         bundles.all(|trusted| is_trusted(&deployed, trusted))
     };
     let mut running = Cluster::new(start);
+    let at_once = Request::Certificates(CertificateRequest::RotateCa(RotateOptions {
+        allow_other_clients: true,
+        ..RotateOptions::default()
+    }));
+    let mut hurried = running.clone();
+    let all = hurried.plan(&at_once, &fresh);
+    all.steps.iter().for_each(|step| hurried.apply(step));
+    assert!(!hurried.is_rotating() && !is_accepted(&hurried));
+
     let first = running.plan(&request, &fresh);
     let with_receipt = continuing(&request, &fresh, &first, &running.simulator.inventory);
     for step in &first.steps {
