@@ -10,7 +10,8 @@ use etcdha_inventory::Schedule;
 use regex::Regex;
 
 fn without_comments_and_tests(text: &str) -> String {
-    let code = text.split("#[cfg(test)]\nmod tests").next().unwrap();
+    // Only inline tests end a file. `mod tests;` often stands near its top.
+    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let lines = code
         .lines()
         .filter(|line| !line.trim_start().starts_with("//"));
@@ -31,6 +32,14 @@ fn rust_files(dir: &Path) -> Vec<PathBuf> {
     }
     files.sort();
     files
+}
+
+#[test]
+fn the_rules_see_the_code_after_a_declared_test_module() {
+    let text =
+        "#[cfg(test)]\nmod tests;\nfn seen() {}\n#[cfg(test)]\nmod tests {\nfn unseen() {}\n}";
+    let code = without_comments_and_tests(text);
+    assert!(code.contains("fn seen") && !code.contains("unseen"));
 }
 
 #[test]

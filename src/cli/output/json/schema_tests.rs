@@ -92,7 +92,7 @@ fn the_published_schema_is_current_and_has_every_kind() {
     let mut printed = BTreeSet::new();
     for file in files_below(&root().join("src/cli")) {
         let text = fs::read_to_string(file).unwrap();
-        let code = text.split("#[cfg(test)]\nmod tests").next().unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
         let kinds = code.split(concat!("KIND: &'static", " str = \"")).skip(1);
         printed.extend(kinds.map(|rest| rest.split('"').next().unwrap().to_owned()));
     }
