@@ -9,6 +9,3 @@
 #![recursion_limit = "256"]
 
 pub mod cli;
-mod compat;
-
-pub use compat::{bundle, datadir, frontend, manifest, model, pki, snapshot};

@@ -6,7 +6,6 @@ use etcdha_steps::RunResult;
 
 use super::args::ChangeArgs;
 use super::change::{ChangeResult, StateArgs, nothing_to_do, run_error, still_in_effect};
-use super::cluster_args::ClusterArgs;
 use super::cluster_source;
 use super::error::Outcome;
 use super::exit_code::ExitCode;
@@ -30,12 +29,10 @@ pub(super) struct AbandonArgs {
     change: ChangeArgs,
     #[command(flatten)]
     state: StateArgs,
-    #[command(flatten)]
-    cluster: ClusterArgs,
 }
 
 pub(super) fn run(args: &AbandonArgs, session: &Session, output: &Output) -> Outcome {
-    cluster_source::load_or_read_host(session, &args.cluster, cluster_source::ThisHost::AnyMember)?;
+    cluster_source::load_or_read_host(session, cluster_source::ThisHost::AnyMember)?;
     let Some(unfinished) = session.run.unfinished() else {
         return nothing_to_do("no change is unfinished", output);
     };

@@ -20,6 +20,7 @@ use super::args::{ChangeArgs, EtcdArgs};
 use super::change::{
     Change, Changed, Scope, StateArgs, checking, ensure_unlocked, idle_sentence, is_reviewed,
 };
+use super::doctor::RepairCall;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::maintenance::SnapshotFirst;
@@ -97,6 +98,19 @@ pub(super) struct ApplyArgs {
     state: StateArgs,
     #[command(flatten)]
     etcd: EtcdArgs,
+}
+
+impl ApplyArgs {
+    pub(super) fn for_repair(call: &RepairCall<'_>) -> Result<Self, CliError> {
+        Ok(Self {
+            wait: call.wait(),
+            allow_quorum_risk: call.allow_quorum_risk,
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+            etcd: call.shared.etcd.clone(),
+            ..call.defaults()?
+        })
+    }
 }
 
 struct ApplyReport {

@@ -49,7 +49,7 @@ pub struct GlobalArgs {
         short,
         long,
         // kubectl's -f.
-        short_alias = 'f',
+        visible_short_alias = 'f',
         global = true,
         value_name = "FILE",
         help_heading = "Every command"
@@ -61,8 +61,8 @@ pub struct GlobalArgs {
         short,
         long,
         // etcdctl's -w and --write-out.
-        short_alias = 'w',
-        alias = "write-out",
+        visible_short_alias = 'w',
+        visible_alias = "write-out",
         global = true,
         value_enum,
         default_value_t,
@@ -82,7 +82,7 @@ pub struct GlobalArgs {
     )]
     pub quiet: bool,
 
-    /// Log what happens to stderr; -vv for details, -vvv for everything
+    /// Log decisions and calls to hosts on stderr; -vv for details, -vvv for everything
     #[arg(short, long, global = true, action = ArgAction::Count, help_heading = "Every command")]
     pub verbose: u8,
 

@@ -1,48 +1,31 @@
 //! Flags that describe a cluster, either instead of a cluster file or as overrides of it.
 
-use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::builder::PossibleValuesParser;
-use clap::{Args, builder::TypedValueParser};
+use clap::builder::TypedValueParser;
+use clap::{Args, FromArgMatches};
 use etcdha_model::{
     CaFiles, ClusterSpec, EtcdSpec, EtcdVersion, KeyAlgorithm, MemberSpec, NodeName, PkiLayout,
     PkiSpec, Topology,
 };
 
+use etcdha_steps::{Options, Receipt, as_flags};
+
+use super::error::CliError;
+
 /// The default cluster name, the same as kubeadm's.
 const DEFAULT_NAME: &str = "kubernetes";
 
 /// The heading of these flags in the help.
-pub(super) const HEADING: &str = "Cluster (in place of a cluster file, or over it)";
+const HEADING: &str = "Cluster (in place of a cluster file, or over it)";
 
 /// A cluster described by flags. Every field overrides the cluster file.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = HEADING)]
 pub struct ClusterArgs {
-    /// A node and its addresses, comma-separated; NAME=USER@ADDRESS also sets ssh:; may be repeated
-    #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ' ')]
-    pub member: Vec<MemberFlag>,
-
-    /// Where a node's root directory is mounted on this machine, in place of ssh; may be repeated
-    #[arg(
-        long,
-        value_name = "NODE=DIR",
-        hide_short_help = true,
-        help_heading = "Every command"
-    )]
-    pub member_root: Vec<RootFlag>,
-
-    /// Name of the cluster [default: kubernetes]
-    #[arg(long, value_name = "NAME", hide_short_help = true)]
-    pub name: Option<String>,
-
-    /// Where etcd runs: on the control plane nodes (stacked) or on separate hosts (external)
-    #[arg(long, value_name = "TOPOLOGY", value_parser = possible_values(Topology::ALL.map(Topology::as_str)), hide_short_help = true)]
-    pub topology: Option<String>,
-
     /// Release of etcd, such as 3.5.24
     #[arg(long, value_name = "VERSION")]
     pub etcd_version: Option<EtcdVersion>,
@@ -66,6 +49,36 @@ pub struct ClusterArgs {
     /// Port of metrics and health on loopback [default: 2381]
     #[arg(long, value_name = "PORT", value_parser = port(), hide_short_help = true)]
     pub metrics_port: Option<u16>,
+
+    /// Its nodes and certificates.
+    #[command(flatten)]
+    pub nodes: NodesAndPkiArgs,
+}
+
+/// Those flags of a cluster on which its certificates depend.
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = HEADING)]
+pub struct NodesAndPkiArgs {
+    /// A node and its addresses, comma-separated; NAME=USER@ADDRESS also sets ssh:; may be repeated
+    #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ' ')]
+    pub member: Vec<MemberFlag>,
+
+    /// Where a node's root directory is mounted on this machine, in place of ssh; may be repeated
+    #[arg(
+        long,
+        value_name = "NODE=DIR",
+        hide_short_help = true,
+        help_heading = "Every command"
+    )]
+    pub member_root: Vec<RootFlag>,
+
+    /// Name of the cluster [default: etcd for `init` without Kubernetes, else kubernetes]
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
+    pub name: Option<String>,
+
+    /// Where etcd runs: on the control plane nodes (stacked) or on separate hosts (external)
+    #[arg(long, value_name = "TOPOLOGY", value_parser = possible_values(Topology::ALL.map(Topology::as_str)), hide_short_help = true)]
+    pub topology: Option<String>,
 
     /// Certificate flags.
     #[command(flatten)]
@@ -243,13 +256,56 @@ impl FromStr for RootFlag {
     }
 }
 
+impl From<&NodesAndPkiArgs> for ClusterArgs {
+    fn from(nodes: &NodesAndPkiArgs) -> Self {
+        Self {
+            nodes: nodes.clone(),
+            ..Self::default()
+        }
+    }
+}
+
+/// The flags that have described the cluster to an earlier run.
+pub(super) struct RecordedCluster {
+    pub(super) flags: ClusterArgs,
+    /// The same flags as a receipt has them.
+    pub(super) options: Options,
+}
+
+impl RecordedCluster {
+    /// Returns `None` if the run had no such flags.
+    ///
+    /// # Errors
+    /// A flag has an invalid value. Exit 2.
+    pub(super) fn of(receipt: &Receipt) -> Result<Option<Self>, CliError> {
+        let mut options = Options::new();
+        for (name, value) in receipt.command_to_repeat().cluster_flags {
+            options.entry(name).or_default().push(value);
+        }
+        if options.is_empty() {
+            return Ok(None);
+        }
+        let parser = ClusterArgs::augment_args(clap::Command::new("receipt").no_binary_name(true));
+        let flags = parser
+            .try_get_matches_from(as_flags(&options))
+            .and_then(|matches| ClusterArgs::from_arg_matches(&matches))
+            .map_err(|error| {
+                CliError::usage("the receipt's flags describe no cluster").cause(&error)
+            })?;
+        Ok(Some(Self {
+            flags: flags.relative_to(&receipt.directory),
+            options,
+        }))
+    }
+}
+
 impl ClusterArgs {
     /// Builds a cluster from these flags alone.
     ///
     /// # Errors
     /// The first flag that conflicts with the others.
     pub(super) fn to_spec(&self) -> Result<ClusterSpec, String> {
-        let name = self.name.as_deref().unwrap_or(DEFAULT_NAME);
+        let name = self.nodes.name.as_deref().unwrap_or(DEFAULT_NAME);
         let spec = ClusterSpec::new(name, Topology::default(), EtcdSpec::default());
         self.apply_to(spec)
     }
@@ -259,46 +315,47 @@ impl ClusterArgs {
     /// # Errors
     /// The first flag that conflicts with the declaration.
     pub(super) fn apply_to(&self, mut spec: ClusterSpec) -> Result<ClusterSpec, String> {
-        set(&mut spec.name, self.name.clone());
+        set(&mut spec.name, self.nodes.name.clone());
         self.apply_topology(&mut spec);
         let has_default_image = spec.etcd.image == spec.default_etcd_image();
         self.apply_etcd(&mut spec.etcd);
         if has_default_image && self.etcd_image.is_none() {
             spec.etcd.image = spec.default_etcd_image();
         }
-        self.pki.apply_to(&mut spec.pki);
-        for flag in &self.member {
+        self.nodes.pki.apply_to(&mut spec.pki);
+        for flag in &self.nodes.member {
             flag.apply_to(&mut spec);
         }
-        for flag in &self.member_root {
+        for flag in &self.nodes.member_root {
             flag.apply_to(&mut spec)?;
         }
         Ok(spec)
     }
 
-    /// Returns the same flags with every local path made absolute.
-    ///
-    /// # Errors
-    /// The current directory no longer exists.
-    pub(super) fn with_absolute_paths(&self) -> io::Result<Self> {
+    /// Returns the same flags with every local path taken as relative to `directory`.
+    pub(super) fn relative_to(&self, directory: &Path) -> Self {
         let mut flags = self.clone();
-        let pki = &mut flags.pki;
+        let pki = &mut flags.nodes.pki;
         let paths = [
             &mut pki.ca.pki_dir,
             &mut pki.ca.pki_ca_cert,
             &mut pki.ca.pki_ca_key,
             &mut pki.templates,
         ];
-        let roots = flags.member_root.iter_mut().map(|flag| &mut flag.root);
+        let roots = flags
+            .nodes
+            .member_root
+            .iter_mut()
+            .map(|flag| &mut flag.root);
         for path in paths.into_iter().flatten().chain(roots) {
-            *path = std::path::absolute(&*path)?;
+            *path = directory.join(&*path).components().collect();
         }
-        Ok(flags)
+        flags
     }
 
     /// Applies `--topology`. Members with the default roles get those of the new topology.
     fn apply_topology(&self, spec: &mut ClusterSpec) {
-        let requested = self.topology.as_deref();
+        let requested = self.nodes.topology.as_deref();
         let Some(topology) = Topology::ALL
             .into_iter()
             .find(|known| requested == Some(known.as_str()))
@@ -421,17 +478,21 @@ mod tests {
 
     #[test]
     fn flags_win_over_a_declaration() {
-        let base = ClusterArgs {
+        let base = ClusterArgs::from(&NodesAndPkiArgs {
             member: vec!["m1=10.0.0.11".parse().unwrap()],
-            ..ClusterArgs::default()
-        };
-        let overrides = ClusterArgs {
+            ..NodesAndPkiArgs::default()
+        });
+        let nodes = NodesAndPkiArgs {
             member: vec![
                 "m1=10.0.0.99".parse().unwrap(),
                 "m2=10.0.0.12".parse().unwrap(),
             ],
             member_root: vec!["m2=/mnt/m2".parse().unwrap()],
             topology: Some("external".into()),
+            ..NodesAndPkiArgs::default()
+        };
+        let overrides = ClusterArgs {
+            nodes,
             etcd_version: Some(EtcdVersion::new(3, 4, 23)),
             ..ClusterArgs::default()
         };
@@ -439,12 +500,12 @@ mod tests {
         let addresses: Vec<_> = spec.members.iter().map(|m| m.address.to_string()).collect();
         assert_eq!(addresses, ["10.0.0.99", "10.0.0.12"]);
         assert_eq!(spec.members[0].roles, Topology::External.default_roles());
-        assert_eq!(spec.members[1].root(), std::path::Path::new("/mnt/m2"));
+        assert_eq!(spec.members[1].root(), Path::new("/mnt/m2"));
         assert_eq!(spec.etcd.image, "registry.k8s.io/etcd:3.4.23-0");
-        let stray = ClusterArgs {
+        let stray = ClusterArgs::from(&NodesAndPkiArgs {
             member_root: vec!["m9=/mnt/m9".parse().unwrap()],
-            ..ClusterArgs::default()
-        };
+            ..NodesAndPkiArgs::default()
+        });
         assert!(stray.apply_to(spec).unwrap_err().contains("no such member"));
     }
 }

@@ -21,7 +21,7 @@ use etcdha_workflow::discover::{
 use etcdha_workflow::ssh::{SshError, named_target};
 
 use super::args::EtcdArgs;
-use super::cluster_args::{CaArgs, ClusterArgs};
+use super::cluster_args::{CaArgs, ClusterArgs, NodesAndPkiArgs};
 use super::error::CliError;
 use super::etcd;
 use super::output::sanitize;
@@ -57,8 +57,13 @@ pub(super) fn connect(spec: ClusterSpec, session: &Session) -> Cluster {
 /// # Errors
 /// The file named with `--config` is missing, or the file is invalid. Exit 2.
 pub(super) fn load_optional_offline(session: &Session) -> Result<Option<ClusterSpec>, CliError> {
-    let file = read(session)?;
-    Ok(file.map(|file| file.checked.spec))
+    let declared = read(session)?.map(|file| file.checked.spec);
+    match &session.cluster_flags {
+        Some(flags) if declared.is_some() || !flags.nodes.member.is_empty() => {
+            or_flags(declared, flags).map(Some)
+        }
+        _ => Ok(declared),
+    }
 }
 
 /// Connects to an ssh destination.
@@ -93,12 +98,26 @@ pub(super) fn ssh_error(error: SshError) -> CliError {
     CliError::from(error).fix(fix)
 }
 
-/// Loads the cluster for a command that requires one: from the file, from flags, or from both.
+/// Reads the cluster file for a command that requires one, and connects to its `ssh:` hosts.
+///
+/// # Errors
+/// As [`load_offline`].
+pub(super) fn load(session: &Session) -> Result<Cluster, CliError> {
+    Ok(connect(load_offline(session)?, session))
+}
+
+/// Like [`load`], for the commands that issue certificates before there is a cluster file.
 ///
 /// # Errors
 /// As [`load_optional`]. Also conflicting flags, or neither a file nor `--member`. Exit 2.
-pub(super) fn load(session: &Session, args: &ClusterArgs) -> Result<Cluster, CliError> {
-    Ok(connect(load_offline(session, args)?, session))
+pub(super) fn load_with_flags(
+    session: &Session,
+    flags: &NodesAndPkiArgs,
+) -> Result<Cluster, CliError> {
+    Ok(connect(
+        or_flags(load_optional_offline(session)?, &flags.into())?,
+        session,
+    ))
 }
 
 /// What a command without a cluster file needs from the host that it runs on.
@@ -110,20 +129,12 @@ pub(super) enum ThisHost {
     OnlyMember,
 }
 
-/// Like [`load`], but a host that runs etcd needs neither a file nor flags.
+/// Like [`load`], but a host that runs etcd needs no file.
 ///
 /// # Errors
-/// As [`load`] and [`read_this_host`].
-pub(super) fn load_or_read_host(
-    session: &Session,
-    args: &ClusterArgs,
-    needed: ThisHost,
-) -> Result<Cluster, CliError> {
-    let declared = match load_optional_offline(session)? {
-        None if args.member.is_empty() => read_this_host(session, needed)?,
-        declared => declared,
-    };
-    Ok(connect(or_flags(declared, args)?, session))
+/// As [`file_or_this_host`].
+pub(super) fn load_or_read_host(session: &Session, needed: ThisHost) -> Result<Cluster, CliError> {
+    Ok(connect(file_or_this_host(session, needed)?, session))
 }
 
 /// Reads the cluster file or, if there is none, the cluster that runs on this host.
@@ -214,36 +225,28 @@ fn read_this_host(session: &Session, needed: ThisHost) -> Result<Option<ClusterS
 /// Like [`load`], but does not connect to any host.
 ///
 /// # Errors
-/// As [`load_optional_offline`] and [`load`].
-pub(super) fn load_offline(session: &Session, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
-    or_flags(load_optional_offline(session)?, args)
+/// As [`load_optional_offline`]. Also if there is no file. Exit 2.
+pub(super) fn load_offline(session: &Session) -> Result<ClusterSpec, CliError> {
+    load_optional_offline(session)?.ok_or_else(no_file)
 }
 
-fn or_flags(file: Option<ClusterSpec>, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
+/// Applies flags to the cluster of a file, or builds the cluster from them if there is no file.
+///
+/// # Errors
+/// Conflicting flags, or neither a file nor `--member`. Exit 2.
+pub(super) fn or_flags(
+    file: Option<ClusterSpec>,
+    flags: &ClusterArgs,
+) -> Result<ClusterSpec, CliError> {
     match file {
-        Some(spec) => with_flags(spec, args),
-        None if args.member.is_empty() => Err(no_file()),
-        None => from_flags(args),
+        Some(spec) => checked(flags.apply_to(spec)),
+        None if flags.nodes.member.is_empty() => Err(no_file()),
+        None => checked(flags.to_spec()),
     }
 }
 
-/// Applies flags to a cluster that was read from a file.
-///
-/// # Errors
-/// Conflicting flags. Exit 2.
-pub(super) fn with_flags(spec: ClusterSpec, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
-    checked(args.apply_to(spec))
-}
-
-/// Builds the cluster from flags alone, ignoring any file.
-///
-/// # Errors
-/// Conflicting flags. Exit 2.
-pub(super) fn from_flags(args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
-    checked(args.to_spec())
-}
-
-fn checked(spec: Result<ClusterSpec, String>) -> Result<ClusterSpec, CliError> {
+/// Validates a cluster that flags or a host have described.
+pub(super) fn checked(spec: Result<ClusterSpec, String>) -> Result<ClusterSpec, CliError> {
     let checked = spec.map_err(CliError::usage)?.checked();
     checked
         .map(|checked| checked.spec)

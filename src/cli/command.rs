@@ -14,14 +14,15 @@ use super::apply::{self, ApplyArgs};
 use super::args::GlobalArgs;
 use super::bundle::{self, BundleArgs};
 use super::certs::{self, CertsArgs};
+use super::cluster_args::RecordedCluster;
 use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigArgs};
 use super::discover::{self, DiscoverArgs};
+use super::doctor::RepairCall;
 use super::doctor::{self, DoctorArgs};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::exporter::{self, ExporterArgs};
-use super::former_commands::{self, FormerCommand};
 use super::frontend::{self, FrontendArgs};
 use super::history::{self, HistoryArgs};
 use super::init::{self, InitArgs};
@@ -44,6 +45,7 @@ use super::supervised_child::{self, SupervisedChildArgs};
 use super::undo::{self, UndoArgs};
 use super::version::{self, VersionArgs};
 use super::{help, invocation, overview, suggestions};
+use etcdha_model::request;
 
 /// Makes a self-hosted Kubernetes control plane highly available, and keeps it running
 #[derive(Debug, Parser)]
@@ -55,7 +57,7 @@ pub struct CommandLine {
 
     /// The subcommand; without one, the commands are listed.
     #[command(subcommand)]
-    command: Option<Command>,
+    pub(super) command: Option<Command>,
 
     /// What all commands have in common.
     #[arg(skip)]
@@ -63,7 +65,7 @@ pub struct CommandLine {
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+pub(super) enum Command {
     Abandon(Box<AbandonArgs>),
     Apply(Box<ApplyArgs>),
     Bundle(BundleArgs),
@@ -93,8 +95,6 @@ enum Command {
     Status(StatusArgs),
     Undo(Box<UndoArgs>),
     Version(VersionArgs),
-    #[command(flatten)]
-    Former(FormerCommand),
 }
 
 /// Runs the command.
@@ -110,22 +110,80 @@ pub fn run(line: CommandLine, output: &Output) -> Outcome {
 pub(super) fn run_resumed(
     line: CommandLine,
     receipt: Receipt,
+    cluster: Option<RecordedCluster>,
     outer: &Session,
     output: &Output,
 ) -> Outcome {
     let mut invocation = line.parsed.invocation;
     invocation.is_repair = receipt.is_by_doctor;
     invocation.resumed = Some(receipt);
-    let session = outer.resume(line.global, invocation, line.parsed.state);
+    // If this run is interrupted too, its receipt has to describe the cluster again.
+    if let Some((cluster, options)) = cluster.as_ref().zip(invocation.request.options.as_mut()) {
+        options.extend(cluster.options.clone());
+    }
+    let mut session = outer.resume(line.global, invocation, line.parsed.state);
+    session.cluster_flags = cluster.map(|it| it.flags);
     run_in(line.command, line.parsed.is_change, &session, output)
 }
 
-/// Runs a command as a repair, with the connections of the command that has chosen it.
-pub(super) fn run_as_repair(line: CommandLine, outer: &Session, output: &Output) -> Outcome {
-    let mut invocation = line.parsed.invocation;
-    invocation.is_repair = true;
-    let session = outer.nested(line.global, invocation, line.parsed.state);
-    run_in(line.command, line.parsed.is_change, &session, output)
+/// Runs a request as a repair, with the global flags and the connections of `doctor`.
+pub(super) fn run_as_repair(
+    request: &request::Request,
+    call: &RepairCall<'_>,
+    outer: &Session,
+    output: &Output,
+) -> Outcome {
+    let command = Command::for_repair(request, call)?;
+    // Only `doctor` prints a document.
+    let flags = GlobalArgs {
+        output: Format::Table,
+        ..GlobalArgs::clone(outer)
+    };
+    let session = outer.nested(flags, call.invocation(), call.shared.state.dir());
+    run_in(Some(command), !call.shared.change.dry_run, &session, output)
+}
+
+impl Command {
+    /// Returns the command that carries out a request which `doctor --fix` may follow by itself.
+    pub(super) fn for_repair(
+        request: &request::Request,
+        call: &RepairCall<'_>,
+    ) -> Result<Self, CliError> {
+        use request::{FrontEndRequest, Request, SetupRequest, SnapshotRequest, WorkflowRequest};
+        Ok(match request {
+            Request::Add(_)
+            | Request::Promote(_)
+            | Request::Remove(_)
+            | Request::Replace { .. }
+            | Request::Restart { .. }
+            | Request::Workflow(WorkflowRequest::UpdateMember { .. }) => {
+                Self::Member(MemberArgs::for_repair(request, call)?)
+            }
+            Request::Defragment { .. } | Request::EndNospace | Request::Repoint(_) => {
+                Self::Etcd(EtcdCommandArgs::for_repair(request, call)?)
+            }
+            Request::Repair(_) | Request::Setup(SetupRequest::PrepareNodes { .. }) => {
+                Self::Node(NodeArgs::for_repair(request, call)?)
+            }
+            Request::Certificates(request) => Self::Certs(CertsArgs::for_repair(request, call)?),
+            Request::FrontEnd(FrontEndRequest::Install { names, kind, image }) => Self::Frontend(
+                FrontendArgs::for_repair(names, kind.as_deref(), image.as_deref(), call)?,
+            ),
+            Request::Snapshot(SnapshotRequest::InstallSchedule { is_declared: true }) => {
+                Self::Snapshot(SnapshotArgs::for_repair(call)?)
+            }
+            Request::Workflow(WorkflowRequest::RestoreFiles(_)) => {
+                Self::Restore(RestoreClusterArgs::for_repair(call)?.into())
+            }
+            Request::Workflow(WorkflowRequest::Apply) => {
+                Self::Apply(ApplyArgs::for_repair(call)?.into())
+            }
+            Request::Workflow(WorkflowRequest::Resume) => {
+                Self::Resume(ResumeArgs::for_repair(call))
+            }
+            _ => return Err(call.unsupported()),
+        })
+    }
 }
 
 fn run_in(
@@ -167,7 +225,6 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
         Command::Doctor(args) => doctor::run(&args, session, output),
         Command::Etcd(args) => maintenance::run(&args, session, output),
         Command::Exporter(args) => exporter::run(&args, session, output),
-        Command::Former(args) => former_commands::run(&args, session, output),
         Command::Frontend(args) => frontend::run(&args, session, output),
         Command::History(args) => history::run(&args, session, output),
         Command::Init(args) => init::run(&args, session, output),
@@ -226,6 +283,13 @@ pub(super) fn parse_recorded(
         with_environment(CommandLine::command(), invocation::is_per_invocation),
         argv,
     )
+}
+
+/// Parses a recorded command line that has all its options, whatever the environment says.
+pub(super) fn parse_exactly(
+    argv: impl IntoIterator<Item = OsString>,
+) -> Result<CommandLine, ExitCode> {
+    parse_with(with_environment(CommandLine::command(), |_| false), argv)
 }
 
 fn parse_with(
@@ -318,10 +382,6 @@ fn with_environment(command: clap::Command, has_variable: fn(&str) -> bool) -> c
 }
 
 /// Returns `ETCDHA_DRY_RUN` for `--dry-run`. `--help` and `--version` have no variable.
-///
-/// A flag that got a common name such as `--force` declares the variable of its former name, so
-/// that `ETCDHA_FORCE` in a script does not reach more commands than before. Any other renamed flag
-/// has both variables.
 fn variable(arg: &Arg) -> Option<String> {
     if let Some(declared) = arg.get_env() {
         return Some(declared.to_string_lossy().into_owned());
@@ -330,11 +390,7 @@ fn variable(arg: &Arg) -> Option<String> {
     if matches!(long, "help" | "version") {
         return None;
     }
-    let name = |long: &str| format!("ETCDHA_{}", long.replace('-', "_").to_uppercase());
-    let aliases = arg.get_all_aliases().unwrap_or_default();
-    let mut names = [long].into_iter().chain(aliases).map(name);
-    let set = names.find(|name| std::env::var_os(name).is_some());
-    Some(set.unwrap_or_else(|| name(long)))
+    Some(format!("ETCDHA_{}", long.replace('-', "_").to_uppercase()))
 }
 
 fn with_variable(arg: Arg, name: String) -> Arg {

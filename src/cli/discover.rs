@@ -9,8 +9,7 @@ use etcdha_model::{SSH_DESTINATION_FORMS, counted, is_ssh_destination};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
-    Trial, add_other_members, add_workers, finish, read_despite_damage, read_hosts,
-    try_cluster_file,
+    Trial, add_other_members, add_workers, finish, read_despite_damage, try_cluster_file,
 };
 use etcdha_workflow::ssh::complete_destinations;
 
@@ -40,12 +39,6 @@ use crate::cli::session::Session;
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DiscoverArgs {
-    #[command(flatten)]
-    read: ReadArgs,
-}
-
-#[derive(Args, Debug)]
-pub(super) struct ReadArgs {
     /// Hosts to read by ssh, as ssh knows them, such as m1 or root@10.0.0.11
     #[arg(value_name = "HOST", conflicts_with = "root", value_parser = destination)]
     hosts: Vec<String>,
@@ -84,16 +77,6 @@ pub(super) fn destination(text: &str) -> Result<String, String> {
 }
 
 pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Outcome {
-    read(&args.read, true, session, output)
-}
-
-/// Reads the named hosts, and with `all_members` those of the other members too.
-pub(super) fn read(
-    args: &ReadArgs,
-    all_members: bool,
-    session: &Session,
-    output: &Output,
-) -> Outcome {
     let file = session
         .config
         .clone()
@@ -104,22 +87,16 @@ pub(super) fn read(
         (hosts, _) => connect_hosts(hosts, session)?,
     };
     let (cluster, hosts) = paths_for(&file, &args.cluster, &hosts)?;
-    let reading = if all_members {
-        read_despite_damage(&hosts, &session.hosts(), &overrides(&cluster))
-    } else {
-        read_hosts(&hosts, &overrides(&cluster))
-    };
+    let reading = read_despite_damage(&hosts, &session.hosts(), &overrides(&cluster));
     let mut reading = reading.map_err(host_error)?;
     let credentials = args.user.as_ref().map(|user| user.0.clone());
-    if all_members {
-        block_on(add_other_members(
-            &mut reading,
-            &session.hosts(),
-            &overrides(&cluster),
-            credentials.clone(),
-        ))?;
-    }
-    if cluster.pki.ca.pki_ca_key.is_some() {
+    block_on(add_other_members(
+        &mut reading,
+        &session.hosts(),
+        &overrides(&cluster),
+        credentials.clone(),
+    ))?;
+    if cluster.nodes.pki.ca.pki_ca_key.is_some() {
         reading.forget_ca_notes();
     }
     let mut reading = finish(reading, None);
@@ -133,10 +110,7 @@ pub(super) fn read(
         let found = Cluster::new(reading.spec.clone(), session.hosts());
         reading.notes.extend(block_on(add_workers(&found, spec))?);
     }
-    let written = spec
-        .clone()
-        .ok()
-        .filter(|_| all_members && args.root.is_empty());
+    let written = spec.clone().ok().filter(|_| args.root.is_empty());
     let directory = file.parent().unwrap_or(Path::new("")).to_owned();
     let options = WriteOptions {
         is_short: true,

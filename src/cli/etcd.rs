@@ -186,7 +186,7 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
             .fix("start etcd there, or name running members: --endpoints https://HOST:2379,…")
             .fix(format!(
                 "if etcd does not start from its data: {}",
-                WorkflowRequest::recover(&[])
+                WorkflowRequest::recover()
             )),
     )
 }

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fmt::Write as _;
 
 use clap::Command;
 use etcdha_model::request::Query;
@@ -15,9 +14,6 @@ use super::exit_code::ExitCode;
 use super::output::{Output, sanitize, wrapped};
 
 const REFUSALS: &str = include_str!("../../docs/reference/refusals.md");
-
-/// How the description of a former command begins.
-const FORMER: &str = "Now: ";
 
 /// Returns the word after `help`, unless it is one that clap answers.
 pub(super) fn topic<'a>(argv: &'a [OsString], tree: &Command) -> Option<&'a str> {
@@ -69,21 +65,10 @@ pub(super) fn print(topic: &str, tree: &Command, output: &Output) -> ExitCode {
 fn all_commands(tree: &Command) -> String {
     let mut commands = Vec::new();
     list_commands(tree, "", &mut commands);
-    let (former, current): (Vec<_>, Vec<_>) = commands
-        .into_iter()
-        .partition(|(_, about)| about.starts_with(FORMER));
-    let mut text = String::new();
-    for (heading, commands) in [
-        ("Commands:", current),
-        ("\nFormer commands, which keep working:", former),
-    ] {
-        // Writing to a string does not fail.
-        let _ = writeln!(text, "{heading}");
-        for (path, about) in commands {
-            let _ = writeln!(text, " {path:<26} {about}");
-        }
-    }
-    text
+    let lines = commands
+        .iter()
+        .map(|(path, about)| format!(" {path:<26} {about}\n"));
+    format!("Commands:\n{}", String::from_iter(lines))
 }
 
 /// Adds the path and the description of each command, except those that only etcdha itself calls.
@@ -96,7 +81,7 @@ fn list_commands(parent: &Command, path: &str, found: &mut Vec<(String, String)>
             .unwrap_or_default();
         if command.has_subcommands() {
             list_commands(command, &path, found);
-        } else if !command.is_hide_set() || about.starts_with(FORMER) {
+        } else if !command.is_hide_set() {
             found.push((path, about));
         }
     }

@@ -79,7 +79,7 @@ pub(super) fn run(_: &HistoryArgs, session: &Session, output: &Output) -> Outcom
     receipts.retain(|found| !is_for_other_cluster(&found.receipt, cluster.as_ref()));
     let changes = receipts.iter().map(|found| v1::RecordedChange {
         started_at: format!("{:.0}", found.receipt.started_at),
-        command: found.receipt.command_to_type(),
+        command: found.receipt.command().to_owned(),
         summary: found.receipt.plan.headline.clone(),
         result: result_of(&found.receipt),
         machine: found.receipt.machine.clone(),

@@ -12,13 +12,13 @@ use etcdha_model::{
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
     Contradiction, HostReading, InitError, Overrides, ensure_no_cluster_file, ignore_in_git,
-    read_host, write_cluster_file,
+    write_cluster_file,
 };
 use etcdha_workflow::ssh;
 use serde::Serialize;
 
 use super::cluster_args::ClusterArgs;
-use super::cluster_source::{connect_host as reach, spec_error};
+use super::cluster_source::spec_error;
 use super::discover::destination;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
@@ -52,16 +52,8 @@ use super::snapshot::keygen::{BACKUP_KEY, KeyFile, ensure_key_file};
 #[command(verbatim_doc_comment)]
 pub(super) struct InitArgs {
     /// The hosts, each as ssh takes it: HOST, USER@HOST or USER@HOST:PORT
-    #[arg(value_name = "HOST", conflicts_with = "from_host", value_parser = destination)]
+    #[arg(value_name = "HOST", value_parser = destination)]
     hosts: Vec<String>,
-
-    /// Read this host's manifests and certificates, or those of another by ssh
-    #[arg(long, value_name = "HOST", num_args = 0..=1, hide = true)]
-    from_host: Option<Option<String>>,
-
-    /// Root directory of the host to read [default: /]
-    #[arg(long, value_name = "DIR", requires = "from_host", hide = true)]
-    root: Option<PathBuf>,
 
     /// Overwrite an existing file
     #[arg(long, help_heading = "Behaviour")]
@@ -245,42 +237,8 @@ fn wrote_line(file: &Path, spec: &ClusterSpec, is_release_known: bool) -> String
     )
 }
 
-/// The host to read.
-enum Source<'a> {
-    /// No host: flags only.
-    Flags,
-    /// This host, or the one at `--root`.
-    Local,
-    /// An ssh destination.
-    Ssh(&'a str),
-}
-
-impl InitArgs {
-    /// Also accepts booleans: the flag used to take no value, and its variable was true or false.
-    fn source(&self) -> Source<'_> {
-        match self.from_host.as_ref().map(Option::as_deref) {
-            None | Some(Some("" | "0" | "f" | "false" | "n" | "no" | "off")) => Source::Flags,
-            Some(None | Some("1" | "on" | "t" | "true" | "y" | "yes")) => Source::Local,
-            Some(Some(host)) => Source::Ssh(host),
-        }
-    }
-
-    fn host(&self, session: &Session) -> Result<Host, CliError> {
-        match (self.source(), &self.root) {
-            (Source::Ssh(host), Some(_)) => Err(CliError::usage(format!(
-                "{host} is reached by ssh, and --root names a directory of this machine"
-            ))
-            .fix("leave out one of them")),
-            (Source::Ssh(host), None) => reach(host, session),
-            (_, Some(root)) => Ok(Host::at(root)),
-            (_, None) => Ok(Host::Local),
-        }
-    }
-}
-
 pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcome {
-    let is_read = !matches!(args.source(), Source::Flags);
-    if !is_read && args.cluster.member.is_empty() && args.hosts.is_empty() {
+    if args.cluster.nodes.member.is_empty() && args.hosts.is_empty() {
         return Err(CliError::usage("no host is named")
             .fix(format!("for a running cluster: {}", SetupRequest::Discover))
             .fix(format!("for bare hosts: {}", SetupRequest::InitFromHosts)));
@@ -289,18 +247,12 @@ pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcom
         .config
         .clone()
         .unwrap_or_else(|| DEFAULT_PATHS[0].into());
-    let (cluster, hosts) = paths_for(&file, &args.cluster, &[args.host(session)?])?;
-    let host = match (is_read, hosts.as_slice()) {
-        (true, [host]) => Some(read_host(host, &overrides(&cluster)).map_err(host_error)?),
-        _ => None,
-    };
-    let (spec, programs) = match &host {
-        Some(host) => (cluster.apply_to(host.spec.clone()), MissingProgram::Nowhere),
-        None if args.hosts.is_empty() => (cluster.to_spec(), MissingProgram::Nowhere),
-        None => {
-            let (spec, programs) = init_hosts::read(&args.hosts, &cluster, session, output)?;
-            (cluster.apply_to(spec), programs)
-        }
+    let (cluster, _) = paths_for(&file, &args.cluster, &[])?;
+    let (spec, programs) = if args.hosts.is_empty() {
+        (cluster.to_spec(), MissingProgram::Nowhere)
+    } else {
+        let (spec, programs) = init_hosts::read(&args.hosts, &cluster, session, output)?;
+        (cluster.apply_to(spec), programs)
     };
     let options = WriteOptions {
         is_short: false,
@@ -310,7 +262,7 @@ pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcom
     let report = InitReport {
         programs,
         is_release_known: programs != MissingProgram::Everywhere,
-        ..write_file(file, spec, host, options, output)?
+        ..write_file(file, spec, None, options, output)?
     };
     output.emit(&report)?;
     Ok(ExitCode::Done)
@@ -318,10 +270,8 @@ pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcom
 
 /// Collects the flags that override what is read from the hosts.
 pub(super) fn overrides(cluster: &ClusterArgs) -> Overrides {
-    let members = ClusterArgs {
-        member: cluster.member.clone(),
-        ..ClusterArgs::default()
-    };
+    let mut members = ClusterArgs::default();
+    members.nodes.member.clone_from(&cluster.nodes.member);
     let members = members
         .to_spec()
         .map(|spec| spec.members)
@@ -442,7 +392,7 @@ pub(super) fn paths_for(
         Host::Local | Host::Ssh(_) => Ok(host.clone()),
     });
     let hosts = hosts.collect::<Result<Vec<_>, _>>()?;
-    Ok((cluster.with_absolute_paths()?, hosts))
+    Ok((cluster.relative_to(&std::env::current_dir()?), hosts))
 }
 
 /// Explains why hosts can't be read into a cluster file, and what to do about it.

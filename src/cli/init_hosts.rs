@@ -34,7 +34,7 @@ pub(super) fn read(
         read_empty_host(host, destination)
     });
     let found = found.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let is_stacked = flags.topology.as_deref() == Some(Topology::Stacked.as_str());
+    let is_stacked = flags.nodes.topology.as_deref() == Some(Topology::Stacked.as_str());
     let (mut spec, programs) = if is_stacked {
         let spec = ClusterArgs::default().to_spec().map_err(CliError::usage)?;
         (spec, MissingProgram::Nowhere)
@@ -42,7 +42,7 @@ pub(super) fn read(
         etcd_only(destinations, &found, output)
     };
     for ((destination, host), name) in destinations.iter().zip(&found).zip(names(&found)?) {
-        let named = flags.member.iter().find(|flag| flag.name == name);
+        let named = flags.nodes.member.iter().find(|flag| flag.name == name);
         let address = named
             .map(|flag| flag.address)
             .or(host.address)

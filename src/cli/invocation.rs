@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use etcdha_model::without_private_keys;
-use etcdha_steps::{Options, Request};
+use etcdha_steps::{Options, Request, as_flags};
 use etcdha_workflow::run::Invocation;
 
 use super::change::StateArgs;
@@ -69,18 +69,15 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
     let mut typed = redacted(args);
     let end = typed.iter().position(|arg| arg == "--");
     let end = end.unwrap_or(typed.len());
-    typed.splice(end..end, flags(&from_variables));
+    typed.splice(end..end, as_flags(&from_variables));
     let mut all = options(command, matches, ValueSource::CommandLine);
     all.extend(from_variables);
-    // Only with this flag does `frontend remove` do what was `frontend clean`.
-    names.extend(all.remove("this-host").map(|_| "--this-host"));
     let request = Request {
         command: names.join(" "),
         targets: operands.clone(),
         operands,
         options: Some(all),
-    }
-    .with_stored_name();
+    };
     let timeout = matches.try_get_one::<Duration>("timeout").ok().flatten();
     Parsed {
         invocation: Invocation {
@@ -96,7 +93,7 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
 }
 
 /// The options that `source` has set. The innermost subcommand also has the global ones.
-fn options(command: &Command, matches: &ArgMatches, source: ValueSource) -> Options {
+pub(super) fn options(command: &Command, matches: &ArgMatches, source: ValueSource) -> Options {
     let option = |arg: &Arg| {
         let (id, long) = (arg.get_id().as_str(), arg.get_long()?);
         matches.try_contains_id(id).ok()?;
@@ -130,27 +127,6 @@ fn without_secrets(value: &str) -> String {
     match value.split_once('?') {
         Some((url, _)) if url.contains("://") => format!("{url}?{REDACTED}"),
         _ => without_private_keys(value).into_owned(),
-    }
-}
-
-fn flags(options: &Options) -> Vec<String> {
-    let mut flags = Vec::new();
-    for (long, values) in options {
-        flags.extend(values.is_empty().then(|| format!("--{long}")));
-        flags.extend(values.iter().map(|value| format!("--{long}={value}")));
-    }
-    flags
-}
-
-/// The arguments that express a request.
-pub(super) fn arguments(request: &Request) -> Vec<String> {
-    let flags = request.options.as_ref().map(flags).unwrap_or_default();
-    let command = request.command.split(' ').map(str::to_owned).collect();
-    let operands = request.operands.clone();
-    if operands.iter().any(|operand| operand.starts_with('-')) {
-        [command, flags, vec!["--".to_owned()], operands].concat()
-    } else {
-        [command, operands, flags].concat()
     }
 }
 
@@ -202,49 +178,20 @@ mod tests {
                 "member add m2 m3 --config=a.yaml --wait=1m --yes",
             ),
             (
-                "cluster recover --without m2,m3 -vv -- -r.db",
-                "cluster recover --without=m2 --without=m3 -- -r.db",
+                "recover --without m2,m3 -vv -- -r.db",
+                "recover --without=m2 --without=m3 -- -r.db",
             ),
         ] {
-            assert_eq!(arguments(&request(typed)).join(" "), resolved);
+            assert_eq!(request(typed).arguments().join(" "), resolved);
             assert_eq!(request(resolved), request(typed));
         }
     }
 
     #[test]
-    fn both_names_of_a_command_make_the_same_request() {
-        for (former, current) in [
-            (
-                "upgrade --binary /a/etcd --to 3.5.30",
-                "etcd upgrade --etcd-binary=/a/etcd --to=3.5.30",
-            ),
-            (
-                "snapshot restore --cluster a.db --without m2",
-                "restore a.db --without=m2",
-            ),
-            (
-                "cluster recover --etcd a r.db",
-                "recover r.db --etcd-binary=a",
-            ),
-            ("frontend install --remove w1", "frontend remove w1"),
-        ] {
-            assert_eq!(request(former), request(current));
-            assert_eq!(
-                arguments(&request(former).with_current_name()).join(" "),
-                current
-            );
-            assert_eq!(
-                request(&arguments(&request(current)).join(" ")),
-                request(current)
-            );
-        }
-    }
-
-    #[test]
     fn passwords_never_reach_a_receipt() {
-        let recorded = arguments(&request("member remove m2 --user root:hush"));
+        let recorded = request("member remove m2 --user root:hush").arguments();
         assert_eq!(recorded.join(" "), "member remove m2 --user=REDACTED");
-        let recorded = arguments(&request("apply --packages https://a/b?hush"));
+        let recorded = request("apply --packages https://a/b?hush").arguments();
         assert_eq!(recorded[1], "--packages=https://a/b?REDACTED");
         for line in [
             "etcdha --packages https://a/b?hush m2",

@@ -22,7 +22,7 @@ use super::reference::visible_commands;
 #[command(verbatim_doc_comment)]
 pub(super) struct ManArgs {
     /// Write one page for each command into this directory, or print the main page with -
-    #[arg(long = "out", alias = "dir", env = "ETCDHA_DIR", value_name = "DIR")]
+    #[arg(long = "out", value_name = "DIR")]
     dir: Option<PathBuf>,
 }
 

@@ -22,7 +22,6 @@ mod etcd;
 mod etcdctl;
 mod exit_code;
 mod exporter;
-mod former_commands;
 mod frontend;
 mod help;
 mod history;

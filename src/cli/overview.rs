@@ -6,8 +6,6 @@ use std::fmt::Write as _;
 
 use clap::{Arg, Command};
 
-use super::cluster_args::HEADING;
-
 /// The groups, in the order in which an operator needs them.
 const GROUPS: [(&str, &[&str]); 6] = [
     (
@@ -55,8 +53,7 @@ pub(super) fn for_help(root: Command) -> Command {
     );
     let is_for_hosts = |flag: &&Arg| flag.get_long().is_some_and(|it| HOST_FLAGS.contains(&it));
     let host_flags = Vec::from_iter(root.get_arguments().filter(is_for_hosts).cloned());
-    let root = hide_host_flags(root.help_template(template), "", &host_flags);
-    hide_cluster_flags(root, "")
+    hide_host_flags(root.help_template(template), "", &host_flags)
 }
 
 /// A global flag is accepted by every command. A command's own, hidden copy keeps it out of its help.
@@ -66,26 +63,6 @@ fn hide_host_flags(command: Command, parents: &str, flags: &[Arg]) -> Command {
         return command.args(flags.iter().map(|flag| flag.clone().hide(true)));
     }
     command.mut_subcommands(|child| hide_host_flags(child, &path, flags))
-}
-
-/// Many commands accept flags in place of a cluster file, because earlier releases did. The help
-/// shows them only where they are the ordinary way to work.
-fn hide_cluster_flags(command: Command, parents: &str) -> Command {
-    let path = format!("{parents} {}", command.get_name());
-    let is_shown = |long: &str| match path.trim_start_matches(" etcdha ") {
-        "init" | "discover" => true,
-        "certs gen" | "certs csr" | "certs sign" | "certs revoke" => {
-            !long.starts_with("etcd-") && !long.ends_with("-port") && long != "data-dir"
-        }
-        _ => false,
-    };
-    command
-        .mut_args(|flag| {
-            let is_hidden =
-                flag.get_help_heading() == Some(HEADING) && !flag.get_long().is_some_and(is_shown);
-            if is_hidden { flag.hide(true) } else { flag }
-        })
-        .mut_subcommands(|child| hide_cluster_flags(child, &path))
 }
 
 fn groups(root: &Command) -> String {

@@ -36,7 +36,6 @@ use etcdha_workflow::snapshot::drill::{EtcdProgram, find_program};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
 use crate::cli::change::{PlanReport, StateArgs, nothing_to_do};
-use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::CommonArgs;
@@ -51,7 +50,7 @@ use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
 const SCRATCH: &str = "/var/tmp";
-const PROGRAM_VARIABLE: &str = "ETCDHA_ETCD";
+const PROGRAM_VARIABLE: &str = "ETCDHA_ETCD_BINARY";
 
 /// Bring back a cluster without a quorum from its members' disks
 ///
@@ -78,13 +77,7 @@ pub(super) struct RecoverArgs {
 
     /// An etcd of the members' minor release [default: the one in PATH, or else a copy of a
     /// member's]
-    #[arg(
-        long = "etcd-binary",
-        alias = "etcd",
-        env = PROGRAM_VARIABLE,
-        value_name = "FILE",
-        help_heading = "Target"
-    )]
+    #[arg(long = "etcd-binary", value_name = "FILE", help_heading = "Target")]
     program: Option<PathBuf>,
 
     /// Directory for the copies of the data
@@ -145,8 +138,6 @@ pub(super) struct RecoverArgs {
     state: StateArgs,
     #[command(flatten)]
     etcd: EtcdArgs,
-    #[command(flatten)]
-    cluster: ClusterArgs,
 }
 
 pub(super) fn run(args: &RecoverArgs, session: &Session, output: &Output) -> Outcome {
@@ -154,7 +145,7 @@ pub(super) fn run(args: &RecoverArgs, session: &Session, output: &Output) -> Out
     let program = named
         .map(|path| find_program(Some(path), None))
         .transpose()?;
-    let spec = cluster_source::load(session, &args.cluster)?;
+    let spec = cluster_source::load(session)?;
     recover(args, spec, program.as_ref(), None, session, output)
 }
 
@@ -168,7 +159,6 @@ pub(in crate::cli) fn recover_all(
 ) -> Outcome {
     let args = RecoverArgs {
         kubernetes: common.kubernetes.clone(),
-        cluster: common.cluster.clone(),
         ..RecoverArgs::implied(wait, common.change, &common.state, &common.etcd)
     };
     recover(&args, spec, None, None, session, output)
@@ -238,7 +228,6 @@ impl RecoverArgs {
             change,
             state: state.clone(),
             etcd: etcd.clone(),
-            cluster: ClusterArgs::default(),
         }
     }
 }
@@ -435,7 +424,7 @@ impl Recovery<'_> {
         let mut backup = Backup::in_file(&rescued.file.to_string_lossy());
         backup.needs_identity = saved.record.files.is_some();
         self.output
-            .note(format!("Next: {}", WorkflowRequest::restore(backup, &[])));
+            .note(format!("Next: {}", WorkflowRequest::restore(backup)));
         Ok(ExitCode::Done)
     }
 
@@ -444,8 +433,7 @@ impl Recovery<'_> {
         if self.args.change.dry_run {
             return self.restore(rescued, without);
         }
-        let restore =
-            WorkflowRequest::restore(Backup::in_file(&rescued.file.to_string_lossy()), &[]);
+        let restore = WorkflowRequest::restore(Backup::in_file(&rescued.file.to_string_lossy()));
         let shown = shell_word(&rescued.file);
         self.output.note(format!("The snapshot is {shown}."));
         self.restore(rescued, without)

@@ -7,16 +7,18 @@ use clap::Args;
 use etcdha_host::machine;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::shell_word;
-use etcdha_steps::{ClusterRecord, Options, Receipt, Request};
+use etcdha_steps::{ClusterRecord, Options, Receipt, Request, as_flags};
 use etcdha_workflow::receipts::owner::is_for_other_cluster;
 use etcdha_workflow::receipts::store::FoundReceipt;
 
 use super::args::ChangeArgs;
 use super::change::{Scope, StateArgs, nothing_to_do, run_error};
+use super::cluster_args::RecordedCluster;
 use super::cluster_source;
-use super::command::{self, CommandLine, parse, parse_recorded};
+use super::command::{self, CommandLine, parse, parse_exactly, parse_recorded};
+use super::doctor::RepairCall;
 use super::error::{CliError, Outcome};
-use super::invocation::{self, REDACTED};
+use super::invocation::REDACTED;
 use super::output::{Output, sanitize};
 use super::session::Session;
 use super::undo::{list_receipts, load};
@@ -38,6 +40,15 @@ pub(super) struct ResumeArgs {
     change: ChangeArgs,
     #[command(flatten)]
     state: StateArgs,
+}
+
+impl ResumeArgs {
+    pub(super) fn for_repair(call: &RepairCall<'_>) -> Self {
+        Self {
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+        }
+    }
 }
 
 pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outcome {
@@ -64,12 +75,11 @@ pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outc
         );
     }
     let unknown = || {
-        unusable("the receipt holds no command that this version can repeat").fix(format!(
-            "run `etcdha {}` again yourself",
-            receipt.command_to_type()
-        ))
+        unusable("the receipt holds no command that this version can repeat")
+            .fix(format!("run `etcdha {}` again yourself", receipt.command()))
     };
     let mut request = request_of(&receipt).ok_or_else(unknown)?;
+    let cluster = RecordedCluster::of(&receipt)?;
     let options = request.options.get_or_insert_default();
     let (config, state) = (session.config.as_deref(), args.state.named());
     if receipt.is_from(&machine::name()) {
@@ -94,24 +104,38 @@ pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outc
         output.note(format!("It was started on {}.", sanitize(machine)));
     }
     set_consent(options, args.change);
-    let arguments = invocation::arguments(&request);
-    let shown = invocation::arguments(&request.with_current_name());
-    let shown: Vec<_> = shown.iter().map(shell_word).collect();
+    let arguments = request.arguments();
+    let described = cluster.iter().flat_map(|it| as_flags(&it.options));
+    let shown: Vec<_> = arguments
+        .iter()
+        .cloned()
+        .chain(described)
+        .map(shell_word)
+        .collect();
     output.note(sanitize(&format!("etcdha {}", shown.join(" "))));
     let line = parse_for(&receipt, &arguments).ok_or_else(unknown)?;
-    command::run_resumed(line, receipt, session, output)
+    command::run_resumed(line, receipt, cluster, session, output)
 }
 
-/// A receipt of 0.1.0 has only a command line, which is `resume` if that run was a resumed one.
+/// Returns what the run was asked to do, in today's words. A receipt of 0.1.0 has only a command line,
+/// which is `resume` if that run was a resumed one.
 fn request_of(receipt: &Receipt) -> Option<Request> {
-    let stored = receipt.request.clone().filter(|it| it.options.is_some());
-    let parsed = || parse_for(receipt, &receipt.arguments).map(CommandLine::into_request);
-    stored.or_else(parsed).filter(|it| it.command != "resume")
+    let argv = argv(&receipt.command_to_repeat().arguments);
+    let line = if receipt.includes_variables {
+        parse_exactly(argv)
+    } else {
+        parse(argv)
+    };
+    Some(line.ok()?.into_request()).filter(|it| it.command != "resume")
+}
+
+fn argv(arguments: &[String]) -> Vec<OsString> {
+    let words = std::iter::once("etcdha").chain(arguments.iter().map(String::as_str));
+    words.map(OsString::from).collect()
 }
 
 fn parse_for(receipt: &Receipt, arguments: &[String]) -> Option<CommandLine> {
-    let arguments = arguments.iter().map(OsString::from);
-    let argv = std::iter::once("etcdha".into()).chain(arguments);
+    let argv = argv(arguments);
     if receipt.includes_variables {
         parse_recorded(argv).ok()
     } else {
@@ -202,7 +226,7 @@ mod tests {
         let receipt = Receipt::new(Plan::default(), words, "/".into(), Timestamp::UNIX_EPOCH);
         let mut request = request_of(&receipt).unwrap();
         edit(request.options.as_mut().unwrap());
-        invocation::arguments(&request).join(" ")
+        request.arguments().join(" ")
     }
 
     #[test]
@@ -222,23 +246,189 @@ mod tests {
         for path in paths {
             let receipt = load_receipt(&path).unwrap();
             let request = request_of(&receipt).unwrap_or_else(|| panic!("{}", path.display()));
-            let repeated = parse_for(&receipt, &invocation::arguments(&request)).unwrap();
-            // A resumed run takes the members that were resolved from the receipt.
-            let repeated = Request {
-                targets: request.targets.clone(),
-                ..repeated.into_request()
-            };
-            // A flag that was renamed since is recorded under its current name.
-            let options = request.options.clone().unwrap_or_default().into_iter();
-            let renamed = options.map(|(flag, values)| match flag.as_str() {
-                "always" => ("force".to_owned(), values),
-                "binary" => ("etcd-binary".to_owned(), values),
-                "snapshot-dir" => ("snapshot".to_owned(), values),
-                _ => (flag, values),
-            });
-            let options = Some(renamed.collect());
-            assert_eq!(repeated, Request { options, ..request });
+            let repeated = parse_for(&receipt, &request.arguments()).unwrap();
+            assert_eq!(repeated.into_request(), request);
+            assert!(path.ends_with(receipt.file_name()), "{}", path.display());
         }
+    }
+
+    /// Returns what `resume` runs for a command line that a receipt of 0.1.0 has.
+    fn repeated(line: &str) -> String {
+        let words = line.split(' ').map(str::to_owned).collect();
+        let mut receipt = Receipt::new(Plan::default(), words, "/".into(), Timestamp::UNIX_EPOCH);
+        receipt.rename_former_command();
+        spelled(&receipt)
+    }
+
+    /// Like [`repeated`], for the request that later receipts have.
+    fn repeated_request(command: &str, targets: &[&str], options: &[(&str, &[&str])]) -> String {
+        let owned = |words: &[&str]| Vec::from_iter(words.iter().map(|it| (*it).to_owned()));
+        let mut receipt = Receipt::new(
+            Plan::default(),
+            Vec::new(),
+            "/".into(),
+            Timestamp::UNIX_EPOCH,
+        );
+        receipt.request = Some(Request {
+            command: command.to_owned(),
+            targets: owned(targets),
+            operands: Vec::new(),
+            options: Some(
+                options
+                    .iter()
+                    .map(|(name, values)| ((*name).to_owned(), owned(values)))
+                    .collect(),
+            ),
+        });
+        receipt.rename_former_command();
+        let once = receipt.clone();
+        receipt.rename_former_command();
+        assert_eq!(receipt, once);
+        spelled(&receipt)
+    }
+
+    fn spelled(receipt: &Receipt) -> String {
+        let mut words = request_of(receipt).unwrap().arguments();
+        words.extend(
+            RecordedCluster::of(receipt)
+                .unwrap()
+                .iter()
+                .flat_map(|it| as_flags(&it.options)),
+        );
+        words.join(" ")
+    }
+
+    #[test]
+    fn former_commands_and_flags_are_repeated_under_todays_names() {
+        for (former, current) in [
+            ("-c a.yaml alarm disarm", "etcd disarm --config=a.yaml"),
+            ("apiserver repoint m1", "etcd repoint m1"),
+            (
+                "apiserver rollback m1",
+                "etcd repoint m1 --servers=previous",
+            ),
+            (
+                "bundle apply b.tar.gz --replace",
+                "bundle apply b.tar.gz --force",
+            ),
+            (
+                "certs csr --hosts --replace --expiring 9",
+                "certs csr --force --on=hosts --within=9",
+            ),
+            (
+                "certs gen --hosts --replace --expiring=9",
+                "certs gen --force --on=hosts --within=9",
+            ),
+            ("certs renew --operator", "certs renew --on=operator"),
+            (
+                "certs rotate-ca --keep-old",
+                "certs rotate etcd-ca --keep-old",
+            ),
+            (
+                "certs sign a.csr --replace --expiring 9",
+                "certs sign a.csr --force --within=9",
+            ),
+            (
+                "cluster recover --etcd a r.db",
+                "recover r.db --etcd-binary=a",
+            ),
+            ("compact 7", "etcd compact 7"),
+            ("defrag --always", "etcd defrag --force"),
+            (
+                "downgrade --to 3.4.9 --binary /e/etcd --snapshot-dir d",
+                "etcd downgrade --etcd-binary=/e/etcd --snapshot=d --to=3.4.9",
+            ),
+            (
+                "upgrade --to 3.5.9 --binary /e/etcd --snapshot-dir d",
+                "etcd upgrade --etcd-binary=/e/etcd --snapshot=d --to=3.5.9",
+            ),
+            ("etcd upgrade --to 3.5.9", "etcd upgrade --to=3.5.9"),
+            ("apply --snapshot-dir upgrade", "apply --snapshot=upgrade"),
+        ] {
+            assert_eq!(repeated(former), current);
+        }
+    }
+
+    #[test]
+    fn former_flags_for_hosts_and_waits_are_repeated_under_todays_names() {
+        for (former, current) in [
+            ("frontend clean", "frontend remove --this-host"),
+            (
+                "frontend install --by unit --nodes w1,w2",
+                "frontend install w1 w2 --as=unit",
+            ),
+            (
+                "frontend install --remove --by unit --nodes=w1",
+                "frontend remove w1",
+            ),
+            (
+                "frontend write unit --dir d",
+                "render frontend systemd --out=d",
+            ),
+            ("kubeadm update", "config upload"),
+            (
+                "member remove m2 --stop-wait 9s",
+                "member remove m2 --wait=9s",
+            ),
+            ("member replace m2 --stop-wait 9s", "member replace m2"),
+            (
+                "snapshot restore a.db --cluster --replace-living",
+                "restore a.db --replace-running",
+            ),
+            (
+                "snapshot restore a.db --name m1 --wait 9s",
+                "snapshot restore a.db --name=m1",
+            ),
+            (
+                "snapshot schedule install /b --nodes m1",
+                "snapshot schedule install /b --node=m1",
+            ),
+            (
+                "snapshot schedule install /b --dir d",
+                "snapshot schedule install /b --out=d",
+            ),
+            ("topology move --apiserver-wait 9s", "etcd move"),
+            (
+                "member add m2 --member m2=10.0.0.2 --member-root m2=r --name=a -y",
+                "member add m2 --yes --member=m2=10.0.0.2 --member-root=m2=r --name=a",
+            ),
+            (
+                "member add m2 --member-root m2=r",
+                "member add m2 --member-root=m2=r",
+            ),
+            (
+                "restore --member m4=10.0.0.4",
+                "restore --member=m4=10.0.0.4",
+            ),
+        ] {
+            assert_eq!(repeated(former), current);
+        }
+    }
+
+    #[test]
+    fn a_stored_request_is_repeated_under_todays_names() {
+        let to = [("to", &["3"][..])];
+        assert_eq!(
+            repeated_request("cluster grow", &["m2", "m3"], &to),
+            "member add m2 m3"
+        );
+        assert_eq!(
+            repeated_request("cluster shrink", &["m5", "m4"], &to),
+            "member remove m5"
+        );
+        assert_eq!(
+            repeated_request("apiserver rollback", &[], &[]),
+            "etcd repoint --servers=previous"
+        );
+        let options = [("cluster", &[][..]), ("files-only", &[])];
+        assert_eq!(
+            repeated_request("snapshot restore", &[], &options),
+            "restore --files-only"
+        );
+        assert_eq!(
+            repeated_request("certs rotate-ca", &[], &[]),
+            "certs rotate etcd-ca"
+        );
     }
 
     #[test]

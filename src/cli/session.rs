@@ -11,6 +11,7 @@ use etcdha_workflow::run::{Invocation, Run};
 use etcdha_workflow::ssh::{Ssh, SshOptions};
 
 use super::args::GlobalArgs;
+use super::cluster_args::ClusterArgs;
 use super::cluster_source::{WithoutEdits, load_optional_offline};
 use super::output::{Output, sanitize};
 
@@ -25,6 +26,8 @@ pub(super) struct Session {
     ends_connections: bool,
     /// What takes the place of the edits in the cluster file, for `doctor --fix` and its repairs.
     pub(super) without_edits: Option<Arc<WithoutEdits>>,
+    /// The flags that have described the cluster to the run that is resumed.
+    pub(super) cluster_flags: Option<ClusterArgs>,
 }
 
 impl Session {
@@ -36,6 +39,7 @@ impl Session {
             connections: OnceLock::new(),
             ends_connections: true,
             without_edits: None,
+            cluster_flags: None,
         }
     }
 
@@ -48,6 +52,7 @@ impl Session {
             connections: self.connections.clone(),
             ends_connections: self.ends_connections,
             without_edits: self.without_edits.clone(),
+            cluster_flags: self.cluster_flags.clone(),
         }
     }
 
@@ -61,6 +66,7 @@ impl Session {
             connections: self.connections.clone(),
             ends_connections: self.connections.get().is_none(),
             without_edits: self.without_edits.clone(),
+            cluster_flags: self.cluster_flags.clone(),
         }
     }
 

@@ -25,6 +25,12 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("members", "etcdha member list"),
     ("move-leader", "etcdha member move-leader"),
     ("restart", "etcdha member restart"),
+    ("compact", "etcdha etcd compact"),
+    ("defrag", "etcdha etcd defrag"),
+    ("alarm disarm", "etcdha etcd disarm"),
+    ("alarm", "etcdha status"),
+    ("downgrade", "etcdha etcd downgrade --to VERSION"),
+    ("snapshot hashkv", "etcdha snapshot verify SNAPSHOT"),
     ("compaction", "etcdha etcd compact"),
     ("get", "etcdctl get KEY"),
     ("put", "etcdctl put KEY VALUE"),
@@ -77,13 +83,14 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("delete", "etcdha member remove NODE"),
     ("replace", "etcdha member replace NODE"),
     ("upgrade plan", "kubeadm upgrade plan"),
+    ("upgrade", "etcdha etcd upgrade --to VERSION"),
     ("drain", "etcdha frontend drain NODE"),
     ("undrain", "etcdha frontend undrain NODE"),
     ("uncordon", "etcdha frontend undrain NODE"),
 ];
 
 /// Commands that are never suggested because of their spelling.
-const NEVER_SUGGESTED: [&str; 15] = [
+const NEVER_SUGGESTED: [&str; 14] = [
     "abandon",
     "clean",
     "compact",
@@ -97,7 +104,6 @@ const NEVER_SUGGESTED: [&str; 15] = [
     "restore",
     "revoke",
     "rotate",
-    "rotate-ca",
     "undo",
 ];
 
@@ -167,14 +173,6 @@ pub(super) fn remove_unsafe_suggestions(
     args: &[OsString],
 ) {
     let (command, _) = typed_command(tree, args);
-    let is_hidden = |flag: &str| {
-        let mut flags = command.get_arguments();
-        flags.any(|it| it.is_hide_set() && it.get_long() == flag.strip_prefix("--"))
-    };
-    if matches!(error.get(ContextKind::SuggestedArg), Some(ContextValue::String(flag)) if is_hidden(flag))
-    {
-        error.remove(ContextKind::SuggestedArg);
-    }
     let mut names = match error.remove(ContextKind::SuggestedSubcommand) {
         Some(ContextValue::Strings(names)) => names,
         Some(ContextValue::String(name)) => vec![name],

@@ -1,4 +1,4 @@
-//! `etcdha apiserver` when no apiserver and no etcd answers. The addresses are from the
+//! `etcdha etcd repoint` when no apiserver and no etcd answers. The addresses are from the
 //! documentation ranges of RFC 5737.
 
 use etcdha_engine::store_receipt;
@@ -52,14 +52,14 @@ fn expect(code: i32, run: Run) -> Run {
 #[test]
 fn command_line_errors_are_reported() {
     let sandbox = sandbox();
-    let run = expect(2, sandbox.run("apiserver repoint --servers some"));
+    let run = expect(2, sandbox.run("etcd repoint --servers some"));
     assert!(
         run.stderr
             .contains("expected local-first, all, local, previous or https://HOST:2379"),
         "{}",
         run.stderr
     );
-    let run = expect(2, sandbox.run("apiserver repoint m2"));
+    let run = expect(2, sandbox.run("etcd repoint m2"));
     insta::assert_snapshot!(run.stderr, @r"
     error: m2 is not a control plane node of the cluster file
     expected: one of m1
@@ -71,11 +71,11 @@ fn command_line_errors_are_reported() {
             "required arguments were not provided:\n  --etcd-keyfile",
         ),
         (
-            "rollback --yes --dry-run",
+            "repoint --servers previous --yes --dry-run",
             "'--yes' cannot be used with '--dry-run'",
         ),
     ] {
-        let run = expect(2, sandbox.run(&format!("apiserver {args}")));
+        let run = expect(2, sandbox.run(&format!("etcd {args}")));
         assert!(run.stderr.contains(expected), "{args}: {}", run.stderr);
     }
 }
@@ -83,13 +83,16 @@ fn command_line_errors_are_reported() {
 #[test]
 fn a_node_that_was_never_repointed_has_nothing_to_roll_back() {
     let sandbox = sandbox();
-    let run = expect(0, sandbox.run("apiserver rollback --dry-run"));
+    let run = expect(0, sandbox.run("etcd repoint --servers previous --dry-run"));
     insta::assert_snapshot!(run.stdout, @r"
     Plan: put 0 apiservers of prod back to the etcd before the last repoint
     Nothing to do.
     ! m1 was never repointed by etcdha.
     ");
-    let run = expect(0, sandbox.run("apiserver rollback --yes -o json"));
+    let run = expect(
+        0,
+        sandbox.run("etcd repoint --servers previous --yes -o json"),
+    );
     insta::assert_snapshot!(run.stdout, @r#"
     {
       "apiVersion": "etcdha.dev/v1",
@@ -106,7 +109,7 @@ fn a_node_that_was_never_repointed_has_nothing_to_roll_back() {
 fn unreachable_servers_are_reported_and_nothing_is_written() {
     let sandbox = sandbox();
     let before = sandbox.read(MANIFEST);
-    let run = expect(1, sandbox.run("apiserver repoint --yes --timeout 1s"));
+    let run = expect(1, sandbox.run("etcd repoint --yes --timeout 1s"));
     assert!(
         run.stderr.contains("no member of the cluster answers"),
         "{}",
@@ -115,7 +118,7 @@ fn unreachable_servers_are_reported_and_nothing_is_written() {
     // With --servers, the apiserver's own certificate files are used, and they are missing.
     let run = expect(
         3,
-        sandbox.run("apiserver repoint -q --yes --servers https://198.51.100.12:2379"),
+        sandbox.run("etcd repoint -q --yes --servers https://198.51.100.12:2379"),
     );
     insta::assert_snapshot!(run.stderr, @r"
     refused [file-not-in-pod]: nothing was changed
@@ -124,28 +127,8 @@ fn unreachable_servers_are_reported_and_nothing_is_written() {
     ");
     assert_eq!(sandbox.read(MANIFEST), before);
 
-    let run = expect(5, sandbox.run("apiserver status --timeout 1s"));
-    let table: Vec<_> = run.stdout.lines().take(4).collect();
-    insta::assert_snapshot!(table.join("\n"), @r"
-    Cluster prod
-
-    APISERVER  READY  ETCD ENDPOINTS  RUNNING  VERSION
-    m1         no     m1              -        -
-    ");
-    for problem in ["no endpoint answers", "there is nothing to verify it with"] {
-        assert!(run.stdout.contains(problem), "{}", run.stdout);
-    }
-    let run = expect(5, sandbox.run("apiserver status --timeout 1s -o json"));
-    let status: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
-    assert_eq!(status["kind"], "ApiserverStatus");
-    let apiserver = &status["apiservers"][0];
-    assert_eq!(apiserver["etcdServers"][0], "https://127.0.0.1:2379");
-    assert_eq!(apiserver["ready"], false);
-    let yaml = expect(5, sandbox.run("apiserver status --timeout 1s -o yaml"));
-    assert!(
-        yaml.stdout
-            .starts_with("apiVersion: etcdha.dev/v1\nkind: ApiserverStatus\n")
-    );
+    let run = expect(1, sandbox.run("status --timeout 1s"));
+    assert!(run.all().contains("no member"), "{}", run.all());
 }
 
 #[test]
@@ -154,7 +137,7 @@ fn another_hosts_manifest_is_not_touched() {
     sandbox.file("etcdha.yaml", &FILE.replace("100.11, root", "100.13, root"));
     let run = expect(
         3,
-        sandbox.run("apiserver repoint -q --yes --servers https://198.51.100.12:2379"),
+        sandbox.run("etcd repoint -q --yes --servers https://198.51.100.12:2379"),
     );
     insta::assert_snapshot!(run.stderr, @r"
     refused [apiserver-manifest-foreign]: nothing was changed
@@ -192,7 +175,7 @@ fn repointed(address: &str) -> Receipt {
         deadline_seconds: 1,
     };
     let plan = Plan {
-        command: "apiserver repoint".into(),
+        command: "etcd repoint".into(),
         headline: String::new(),
         steps: vec![Step::new("m1", Action::RepointApiserver(Box::new(repoint)))],
         checked: vec![],
@@ -219,13 +202,13 @@ fn receipts_of_a_same_named_node_in_another_cluster_are_ignored() {
     let store =
         |receipt: &Receipt| store_receipt(receipt, receipts.join(receipt.file_name())).unwrap();
     store(&repointed("198.51.100.211"));
-    let run = expect(0, sandbox.run("apiserver rollback --dry-run"));
+    let run = expect(0, sandbox.run("etcd repoint --servers previous --dry-run"));
     assert!(
         run.stdout.contains("m1 was never repointed by etcdha"),
         "{}",
         run.all()
     );
     store(&repointed("198.51.100.11"));
-    let run = expect(3, sandbox.run("apiserver rollback --dry-run"));
+    let run = expect(3, sandbox.run("etcd repoint --servers previous --dry-run"));
     assert!(run.stderr.contains("[manifest-changed]"), "{}", run.stderr);
 }

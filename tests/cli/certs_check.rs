@@ -8,7 +8,7 @@ use rcgen::{
     KeyPair, KeyUsagePurpose as Ku, date_time_ymd,
 };
 
-use crate::harness::{Run, Sandbox};
+use crate::harness::{ONLY_M1, Run, Sandbox};
 
 /// A CA, and where its certificates go.
 struct Pki<'a> {
@@ -103,7 +103,8 @@ fn a_valid_directory_is_reported_in_one_line() {
     First to expire: pki/apiserver-etcd-client.crt, in [DAYS]
     --- stderr
     ");
-    let run = sandbox.run("certs check pki --member m1=10.0.0.11");
+    sandbox.file("m1.yaml", ONLY_M1);
+    let run = sandbox.run("certs check pki --node m1 -c m1.yaml");
     assert_eq!(run.code, 0, "{}", run.all());
     let json = sandbox.run("certs check pki -o json");
     let json: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
@@ -133,7 +134,8 @@ fn every_defect_is_named_with_its_rule_and_its_fix() {
     );
     std::fs::remove_file(sandbox.path().join("pki/apiserver-etcd-client.key")).unwrap();
     pki.put("pki/etcd/healthcheck-client.crt", 0o644, "");
-    let args = "certs check pki --member m1=10.0.0.11";
+    sandbox.file("m1.yaml", ONLY_M1);
+    let args = "certs check pki --node m1 -c m1.yaml";
     insta::assert_snapshot!(sandbox.run(args).all(), @r"
     exit 5
     --- stdout
@@ -197,8 +199,8 @@ fn non_urgent_warnings_are_reported_and_exit_0() {
     assert_eq!(sandbox.run("certs check pki --strict").code, 5);
     assert_eq!(sandbox.run("certs check pki --errors-only").code, 0);
     // Imminent expiry does fail: it is why a cron job runs this.
-    assert_eq!(sandbox.run("certs check pki --warn-days 36499").code, 5);
-    let far = sandbox.run("certs check pki --errors-only --warn-days 36499");
+    assert_eq!(sandbox.run("certs check pki --within 36499").code, 5);
+    let far = sandbox.run("certs check pki --errors-only --within 36499");
     assert_eq!(far.code, 0);
 }
 
@@ -287,7 +289,7 @@ fn a_key_that_the_user_of_etcd_cannot_read_is_found() {
     let sandbox = Sandbox::with_state();
     sandbox.file("etcdha.yaml", SERVICES);
     sandbox.file("hosts/e1/etc/hostname", "e1\n");
-    let run = sandbox.run("certs gen --hosts");
+    let run = sandbox.run("certs gen --on hosts");
     assert_eq!(run.code, 0, "{}", run.all());
     // The user is added later. It is in the group of the files, and does not own them.
     sandbox.file(
@@ -420,15 +422,5 @@ fn wrong_usage_says_what_to_type() {
     --- stderr
     error: server.crt is not a directory
     fix: one file is shown by: etcdha certs show server.crt
-    ");
-    sandbox.file("etcdha.yaml", CLUSTER);
-    std::fs::create_dir(sandbox.path().join("pki")).unwrap();
-    insta::assert_snapshot!(sandbox.run("certs check pki --member m1=10.0.0.11 --member m2=10.0.0.12").all(), @r"
-    exit 2
-    --- stdout
-    --- stderr
-    error: whose directory is pki?
-    expected: one of m1, m2, m3
-    fix: name it: --node NAME
     ");
 }

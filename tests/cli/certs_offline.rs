@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::harness::{Sandbox, expect};
+use crate::harness::{ONLY_M1, Sandbox, expect};
 use crate::openssl::openssl_ok;
 
 const CLUSTER: &str = "\
@@ -260,7 +260,7 @@ fn requests_go_straight_to_the_hosts_and_in_either_layout() {
     make_ca(&sandbox);
     let root = sandbox.path().join("host").display().to_string();
     let args = format!("--member m1=10.0.0.11 --member-root m1={root} --pki-layout cfssl");
-    expect(0, sandbox.run(&format!("certs csr m1 --hosts {args}")));
+    expect(0, sandbox.run(&format!("certs csr m1 --on hosts {args}")));
     let dir = "host/etc/kubernetes/pki";
     let requests = ["server", "peer1", "client", "apiserver-etcd-client"];
     let requests = requests.map(|stem| format!("{dir}/{stem}.csr")).join(" ");
@@ -277,7 +277,8 @@ fn requests_go_straight_to_the_hosts_and_in_either_layout() {
         let key = openssl_ok(&sandbox, &format!("pkey -pubout -in {dir}/{key}"));
         assert_eq!(cert, key);
     }
-    let args = format!("certs check {dir} --node m1 {args}");
+    sandbox.file("etcdha.yaml", &format!("{ONLY_M1}pki: {{layout: cfssl}}\n"));
+    let args = format!("certs check {dir} --node m1 --member-root m1={root}");
     expect(0, sandbox.run(&args));
 }
 
@@ -303,14 +304,14 @@ fn certificates_are_written_elsewhere_under_other_names_and_never_over_others() 
         run.stdout
     );
     assert_eq!(sandbox.read("signed/server.crt"), before);
-    expect(0, sandbox.run(&format!("{args} --replace")));
+    expect(0, sandbox.run(&format!("{args} --force")));
     let text = openssl_ok(&sandbox, "x509 -noout -text -in signed/server.crt");
     assert!(text.contains("DNS:m1"), "{text}");
 
     // A leaf never outlives its CA without being told so.
     let run = expect(
         0,
-        sandbox.run(&format!("{args} --replace --leaf-validity 50y")),
+        sandbox.run(&format!("{args} --force --leaf-validity 50y")),
     );
     assert!(
         run.stdout.contains("ends with its CA instead of at"),

@@ -21,7 +21,7 @@ fn sandbox(text: &str) -> Sandbox {
 #[test]
 fn a_good_file_is_summed_up() {
     let third = format!("{GOOD}  - {{name: m3, address: 10.0.0.13}}\n");
-    let run = sandbox(&third).run("config check");
+    let run = sandbox(&third).run("lint");
     insta::assert_snapshot!(run.all(), @r"
     exit 0
     --- stdout
@@ -34,7 +34,7 @@ fn a_good_file_is_summed_up() {
 fn a_ca_on_a_node_that_has_left_the_file_is_reported() {
     let check = |node: &str| {
         let ca = format!("pki: {{ca: {{cert: '{node}:/pki/ca.crt', key: '{node}:/pki/ca.key'}}}}");
-        let run = sandbox(&format!("{GOOD}{ca}\n")).run("config check");
+        let run = sandbox(&format!("{GOOD}{ca}\n")).run("lint");
         assert_eq!(run.code, 0, "{}", run.all());
         run.stdout
     };
@@ -51,11 +51,11 @@ fn a_front_ends_file_is_recognised_however_its_kind_is_written() {
         r#"{{"apiVersion": "etcdha.dev/v1alpha1", "kind": "Frontend", "services": {services}}}"#
     );
     for text in [yaml("'Frontend'  # of this node"), json] {
-        let run = sandbox(&text).run("config check");
+        let run = sandbox(&text).run("lint");
         assert_eq!(run.code, 0, "{}", run.all());
         assert!(run.stdout.contains("front end, 1 service. No errors"));
     }
-    let run = sandbox(&yaml("frontend")).run("config check");
+    let run = sandbox(&yaml("frontend")).run("lint");
     assert_eq!(run.stdout.matches("error:").count(), 1, "{}", run.all());
     assert!(
         run.stdout.contains("etcdha.yaml:2:7: kind"),
@@ -66,7 +66,7 @@ fn a_front_ends_file_is_recognised_however_its_kind_is_written() {
 
 #[test]
 fn warnings_are_not_a_failure() {
-    insta::assert_snapshot!(sandbox(GOOD).run("config check").all(), @r"
+    insta::assert_snapshot!(sandbox(GOOD).run("lint").all(), @r"
     exit 0
     --- stdout
     warning: etcdha.yaml:5:1: 2 etcd members tolerate no more failures than 1
@@ -83,7 +83,7 @@ fn warnings_are_not_a_failure() {
 fn an_error_is_shown_with_its_location() {
     let text = format!("{GOOD}  - {{name: m3, address: 10.0.0.12}}\nlegacy: daily\n");
     let sandbox = sandbox(&text);
-    insta::assert_snapshot!(sandbox.run("config check").all(), @r#"
+    insta::assert_snapshot!(sandbox.run("lint").all(), @r#"
     exit 5
     --- stdout
     error: etcdha.yaml:8:25: m3: address 10.0.0.12 is already m2's
@@ -98,34 +98,41 @@ fn an_error_is_shown_with_its_location() {
     expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, controllerManager, scheduler, frontend, backup, ssh
     --- stderr
     "#);
-    insta::assert_snapshot!(sandbox.run("config check -o json").all(), @r#"
+    insta::assert_snapshot!(sandbox.run("lint -o json").all(), @r#"
     exit 5
     --- stdout
     {
       "apiVersion": "etcdha.dev/v1",
-      "kind": "ConfigCheck",
-      "file": "etcdha.yaml",
-      "cluster": null,
-      "findings": [
+      "kind": "Lint",
+      "healthy": false,
+      "clusterFiles": [
         {
-          "severity": "error",
-          "path": "members[2].address",
-          "line": 8,
-          "column": 25,
-          "message": "m3: address 10.0.0.12 is already m2's",
-          "expected": null,
-          "fix": "give every member its own address"
-        },
-        {
-          "severity": "error",
-          "path": "legacy",
-          "line": 9,
-          "column": 1,
-          "message": "unknown key \"legacy\" in the cluster file",
-          "expected": "apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, controllerManager, scheduler, frontend, backup, ssh",
-          "fix": null
+          "file": "etcdha.yaml",
+          "cluster": null,
+          "findings": [
+            {
+              "severity": "error",
+              "path": "members[2].address",
+              "line": 8,
+              "column": 25,
+              "message": "m3: address 10.0.0.12 is already m2's",
+              "expected": null,
+              "fix": "give every member its own address"
+            },
+            {
+              "severity": "error",
+              "path": "legacy",
+              "line": 9,
+              "column": 1,
+              "message": "unknown key \"legacy\" in the cluster file",
+              "expected": "apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, controllerManager, scheduler, frontend, backup, ssh",
+              "fix": null
+            }
+          ]
         }
-      ]
+      ],
+      "manifests": null,
+      "loadBalancers": null
     }
     --- stderr
     "#);
@@ -149,7 +156,7 @@ fn an_error_is_shown_with_its_location() {
 #[test]
 fn a_missing_file_is_reported_with_a_fix() {
     let sandbox = Sandbox::new();
-    insta::assert_snapshot!(sandbox.run("config check").all(), @r"
+    insta::assert_snapshot!(sandbox.run("lint").all(), @r"
     exit 2
     --- stdout
     --- stderr
@@ -158,7 +165,7 @@ fn a_missing_file_is_reported_with_a_fix() {
     fix: write one for a running cluster: etcdha discover USER@HOST
     fix: or for bare hosts: etcdha init USER@HOST USER@HOST USER@HOST
     ");
-    insta::assert_snapshot!(sandbox.run("config check -c other.yaml").all(), @r"
+    insta::assert_snapshot!(sandbox.run("lint -c other.yaml").all(), @r"
     exit 2
     --- stdout
     --- stderr
@@ -178,8 +185,12 @@ fn a_missing_file_is_reported_with_a_fix() {
 
 #[test]
 fn show_fills_in_defaults_and_is_a_cluster_file_itself() {
-    let sandbox = sandbox(GOOD);
-    let run = sandbox.run("config show --etcd-version 3.4.23 --member m2=fd00::12");
+    let sandbox = sandbox(
+        &GOOD
+            .replace("3.5.16", "3.4.23")
+            .replace("10.0.0.12", "'fd00::12'"),
+    );
+    let run = sandbox.run("config show");
     insta::assert_snapshot!(run.all());
     sandbox.file("again.yaml", &run.stdout);
     let again = sandbox.run("config show -c again.yaml");
@@ -195,10 +206,10 @@ fn show_fills_in_defaults_and_is_a_cluster_file_itself() {
 #[test]
 fn flags_alone_stand_for_a_file() {
     let sandbox = Sandbox::new();
-    let run = sandbox.run("config show --member m1=10.0.0.11,fd00::11 --member-root m1=/mnt/m1");
+    let run = sandbox.run("init --dry-run --member m1=10.0.0.11,fd00::11 --member-root m1=/mnt/m1");
     assert_eq!(run.code, 0, "{}", run.stderr);
     assert!(run.stdout.contains("root: /mnt/m1"), "{}", run.stdout);
-    let clash = sandbox.run("config show --member m1=10.0.0.11 --member m2=10.0.0.11");
+    let clash = sandbox.run("init --dry-run --member m1=10.0.0.11 --member m2=10.0.0.11");
     insta::assert_snapshot!(clash.all(), @r"
     exit 2
     --- stdout
@@ -207,7 +218,12 @@ fn flags_alone_stand_for_a_file() {
     fix: give every member its own address
     ");
     let from_variable = Sandbox::new().variable("ETCDHA_MEMBER", "m1=10.0.0.1 m2=10.0.0.2");
-    assert!(from_variable.run("config show").stdout.contains("name: m2"));
+    assert!(
+        from_variable
+            .run("init --dry-run")
+            .stdout
+            .contains("name: m2")
+    );
 }
 
 #[test]
@@ -229,7 +245,7 @@ fn values_that_systemd_ssh_and_registries_reject_are_reported() {
     let etcd = "{version: 3.4.23, service: {unit: \"/etc/systemd/system/a b$(x).service\", user: 'a b'}, \
                 extraArgs: [{name: wal-dir, value: /wal}]}";
     let text = GOOD.replace("{version: 3.5.16}", etcd) + "ssh: {user: \"root\\n$(id)\"}\n";
-    insta::assert_snapshot!(sandbox(&text).run("config check").all(), @r#"
+    insta::assert_snapshot!(sandbox(&text).run("lint").all(), @r#"
     exit 5
     --- stdout
     warning: etcdha.yaml:4:1: registry.k8s.io has no etcd 3.4.23, only releases that Kubernetes used: new pods would not start
@@ -267,7 +283,7 @@ fn values_that_systemd_ssh_and_registries_reject_are_reported() {
         "{version: 3.5.16}",
         "{version: 3.5.24, image: 'r/etcd:3.3.15-0'}",
     );
-    let run = sandbox(&other).run("config check");
+    let run = sandbox(&other).run("lint");
     assert!(
         run.stdout
             .contains("etcd.image is tagged 3.3.15, but etcd.version is 3.5.24"),
@@ -275,7 +291,7 @@ fn values_that_systemd_ssh_and_registries_reject_are_reported() {
         run.stdout
     );
     let old = GOOD.replace("3.5.16", "3.4.23");
-    let run = sandbox(&old).run("config check");
+    let run = sandbox(&old).run("lint");
     assert!(
         run.stdout
             .contains("set etcd.image to quay.io/coreos/etcd:v3.4.23"),
@@ -291,7 +307,7 @@ fn tabs_and_no_break_spaces_are_shown_with_their_location() {
         "members:\n  - name: m1\n\taddress: 10.0.0.11\n  - {name: m3,",
     );
     let no_break = GOOD.replace("kind: ", "kind:\u{a0}");
-    let outputs = [tab, no_break].map(|text| sandbox(&text).run("config check").all());
+    let outputs = [tab, no_break].map(|text| sandbox(&text).run("lint").all());
     insta::assert_snapshot!(outputs.join("\n"), @r#"
     exit 5
     --- stdout

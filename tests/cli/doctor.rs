@@ -153,20 +153,12 @@ fn every_kind_of_advice_is_a_valid_command_line() {
 
 fn workflows() -> Vec<Request> {
     let backup = Backup::with_files;
-    let flags = |flags: &[&str]| flags.iter().map(|flag| (*flag).to_owned()).collect();
     vec![
         WorkflowRequest::Apply.into(),
         WorkflowRequest::RestoreFiles(None).into(),
         WorkflowRequest::RestoreFiles(Some(backup())).into(),
-        WorkflowRequest::Restore {
-            backup: backup(),
-            flags: flags(&["--replace-running"]),
-        }
-        .into(),
-        WorkflowRequest::Recover {
-            flags: flags(&["--without", "m1,m2"]),
-        }
-        .into(),
+        WorkflowRequest::restore_over_running(backup()).into(),
+        WorkflowRequest::recover_without(&["m1", "m2"]).into(),
         SnapshotRequest::MakeKey.into(),
         SnapshotRequest::EncryptBackups.into(),
         WorkflowRequest::UpdateMember {

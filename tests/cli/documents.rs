@@ -8,7 +8,7 @@ use std::path::Path;
 use etcdha_testbed::documents::shape;
 use serde_json::Value;
 
-use crate::harness::{Sandbox, expect};
+use crate::harness::{ONLY_M1, Sandbox, expect};
 use crate::released::releases_with;
 
 /// The directory of the output types, one file per topic.
@@ -90,6 +90,7 @@ fn documents_have_the_shape_that_programs_know() {
         let from = format!("{}{ending}", snapshot.display());
         fs::copy(from, sandbox.path().join(format!("backups/s.db{ending}"))).unwrap();
     }
+    sandbox.file("m1.yaml", ONLY_M1);
     let mut text = String::new();
     for (code, words) in [
         (0, "version"),
@@ -97,14 +98,13 @@ fn documents_have_the_shape_that_programs_know() {
         (0, "certs gen --member m1=10.0.0.11"),
         (0, "undo --dry-run"),
         (0, "certs show pki/nodes/m1/etcd/server.crt"),
-        (0, "certs check pki/nodes/m1 --member m1=10.0.0.11"),
+        (0, "certs check pki/nodes/m1 --node m1 -c m1.yaml"),
         (0, "certs csr --member m2=10.0.0.12"),
         (0, "certs sign pki/nodes/m2/etcd/server.csr --yes"),
         (5, "certs revoke pki/nodes/m1/etcd/server.crt --yes"),
         (0, "snapshot list backups"),
         (0, "snapshot status backups/s.db"),
         (0, "snapshot verify backups/s.db"),
-        (0, "snapshot hashkv backups/s.db"),
         (0, "snapshot inspect backups/s.db"),
         (0, "snapshot prune backups --keep-last 1 --dry-run"),
         (0, "snapshot restore backups/s.db --data-dir data --yes"),

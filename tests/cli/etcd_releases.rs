@@ -67,7 +67,11 @@ fn pose_as(sandbox: &Sandbox, version: &str) {
 
 fn drill(sandbox: &Sandbox, version: &str) -> Run {
     pose_as(sandbox, version);
-    sandbox.run("snapshot drill s.db --etcd ./etcd --scratch . -o json")
+    sandbox.run("snapshot drill s.db --etcd-binary ./etcd --scratch . -o json")
+}
+
+fn hash_kv(sandbox: &Sandbox, file: &str) -> Value {
+    json(sandbox.run(&format!("snapshot verify {file} -o json")))["hashKv"].take()
 }
 
 #[test]
@@ -75,7 +79,7 @@ fn snapshots_give_the_values_that_their_servers_gave() {
     for (release, relabel) in [("3.6.14", None), ("3.7.1", None), ("3.7.1", Some("3.8.0"))] {
         let (sandbox, facts) = snapshot(release, relabel);
         expect(0, sandbox.run("snapshot verify s.db"));
-        let hash = json(sandbox.run("snapshot hashkv s.db -o json"));
+        let hash = hash_kv(&sandbox, "s.db");
         assert_eq!(hash["hash"], facts["hash_kv"], "{release}");
         assert_eq!(hash["compactRevision"], facts["compact_revision"]);
         assert_eq!(hash["liveKeys"], facts["live_keys"]);
@@ -156,7 +160,7 @@ fn survivor(release: &str) -> (Sandbox, Value) {
          members: [{{name: m2, address: 10.0.0.12, root: host}}]\n"
     );
     sandbox.file("etcdha.yaml", &file);
-    expect(0, sandbox.run("certs gen --hosts"));
+    expect(0, sandbox.run("certs gen --on hosts"));
     (sandbox, facts)
 }
 
@@ -165,8 +169,8 @@ fn a_member_is_recovered_from_its_database_or_its_log_alone() {
     for release in ["3.6.14", "3.7.1"] {
         let (sandbox, facts) = survivor(release);
         let recover = |file: &str| {
-            let flags = "--save-only --etcd ./etcd --scratch . --backups none --timeout 1s";
-            sandbox.run(&format!("cluster recover {file} {flags}"))
+            let flags = "--save-only --etcd-binary ./etcd --scratch . --backups none --timeout 1s";
+            sandbox.run(&format!("recover {file} {flags}"))
         };
         pose_as(&sandbox, "3.5.30");
         assert_says(&expect(3, recover("s.db")), "[etcd-release-differs]");
@@ -176,7 +180,7 @@ fn a_member_is_recovered_from_its_database_or_its_log_alone() {
         for file in ["database.db", "log.db"] {
             let run = expect(0, recover(file));
             assert_says(&run, &format!("log to term {term}, index {index}"));
-            let hash = json(sandbox.run(&format!("snapshot hashkv {file} -o json")));
+            let hash = hash_kv(&sandbox, file);
             assert_eq!(hash["hash"], facts["hash_kv"], "{release}: {file}");
             assert_eq!(hash["liveKeys"], facts["live_keys"], "{release}: {file}");
             shell(&sandbox, "rm -f host/var/lib/etcd/member/snap/db");
@@ -194,33 +198,30 @@ fn a_copy_of_a_data_directory_is_saved_without_certificates() {
     assert_says(&refused, "no CA certificate");
     let saved = expect(0, sandbox.run(&format!("{recover} --save-only")));
     assert_says(&saved, "no member is asked");
-    let hash = json(sandbox.run("snapshot hashkv s.db -o json"));
+    let hash = hash_kv(&sandbox, "s.db");
     assert_eq!(hash["hash"], facts["hash_kv"]);
 }
 
 #[test]
 fn a_host_of_3_7_is_managed_and_a_newer_one_is_only_read() {
-    let lint = format!("manifest lint --no-host-files {MANIFEST}");
+    let lint = format!("lint --no-host-files {MANIFEST}");
     let sandbox = host("3.7.1", "--corrupt-check-time=1h");
-    expect(0, sandbox.run("init --from-host --root host"));
+    expect(0, sandbox.run("discover --root host"));
     assert_says(
-        &expect(0, sandbox.run("config check")),
+        &expect(0, sandbox.run("lint")),
         "etcd 3.7.1, external. No errors",
     );
     assert_says(
-        &expect(0, sandbox.run("manifest etcd m1")),
+        &expect(0, sandbox.run("render static-pod m1")),
         "--corrupt-check-time=1h",
     );
     assert!(!expect(0, sandbox.run(&lint)).all().contains("image's tag"));
 
     let sandbox = host("3.8.0", "--some-new-flag=1");
     let newer = "etcd 3.8.0 is newer than what this etcdha manages";
-    assert_says(
-        &expect(0, sandbox.run("init --from-host --root host")),
-        newer,
-    );
-    assert_says(&expect(0, sandbox.run("config check")), newer);
-    let refused = sandbox.run("manifest etcd m1");
+    assert_says(&expect(0, sandbox.run("discover --root host")), newer);
+    assert_says(&expect(0, sandbox.run("lint")), newer);
+    let refused = sandbox.run("render static-pod m1");
     assert_ne!(refused.code, 0);
     assert_says(&refused, newer);
     let unchecked = "the image's tag is not a release of etcd 3.4 to 3.7";
@@ -228,7 +229,7 @@ fn a_host_of_3_7_is_managed_and_a_newer_one_is_only_read() {
 }
 
 #[test]
-fn config_check_finds_what_would_not_start_and_other_commands_still_read_the_file() {
+fn lint_finds_what_would_not_start_and_other_commands_still_read_the_file() {
     let sandbox = Sandbox::new();
     let check = |code, etcd: &str, kubernetes: &str| {
         let text = format!(
@@ -237,7 +238,7 @@ fn config_check_finds_what_would_not_start_and_other_commands_still_read_the_fil
         );
         sandbox.file("etcdha.yaml", &text);
         expect(0, sandbox.run("config show"));
-        expect(code, sandbox.run("config check"))
+        expect(code, sandbox.run("lint"))
     };
     let old = check(5, "version: 3.5.24", "version: 1.37.1");
     assert_says(&old, "--feature-gates, on which etcd 3.5.24 exits");
@@ -248,7 +249,7 @@ fn config_check_finds_what_would_not_start_and_other_commands_still_read_the_fil
     assert!(!quiet.all().contains("deprecated"), "{}", quiet.all());
     let warned = check(0, "version: 3.7.0", "version: 1.37.1, proxyMode: ipvs");
     assert_says(&warned, "the mode ipvs is deprecated");
-    let removed = sandbox.run("kubeadm config --api v1beta3");
+    let removed = sandbox.run("render kubeadm --api v1beta3");
     assert_ne!(removed.code, 0);
     assert_says(&removed, "kubeadm v1.37.1 does not read v1beta3");
 }

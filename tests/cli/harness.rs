@@ -9,6 +9,10 @@ use std::process::{self, Child, Stdio};
 use assert_cmd::Command;
 use tempfile::TempDir;
 
+/// The cluster that `--member m1=10.0.0.11` describes, as a file.
+pub(crate) const ONLY_M1: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: kubernetes\n\
+                                  etcd: {version: 3.5.16}\nmembers: [{name: m1, address: 10.0.0.11}]\n";
+
 /// A directory of its own to run etcdha in.
 pub(crate) struct Sandbox {
     dir: TempDir,

@@ -36,15 +36,10 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("abandon", Passes("abandon --yes")),
     (
         "etcd repoint",
-        Refuses(&["etcd repoint m2 --yes --servers URL"]),
-    ),
-    (
-        "apiserver rollback",
-        Refuses(&["apiserver rollback m2 --yes"]),
-    ),
-    (
-        "apiserver status",
-        Passes("apiserver status --endpoints URL --timeout 1s"),
+        Refuses(&[
+            "etcd repoint m2 --yes --servers URL",
+            "etcd repoint m2 --yes --servers previous",
+        ]),
     ),
     ("apply", Refuses(&["apply --yes"])),
     ("bundle apply", Local),
@@ -60,52 +55,35 @@ const COMMANDS: &[(&str, HostCheck)] = &[
         "certs check",
         Refuses(&["certs check", "certs check --node m2"]),
     ),
-    ("certs csr", Refuses(&["certs csr m2 --hosts"])),
+    ("certs csr", Refuses(&["certs csr m2 --on hosts"])),
     (
         "certs gen",
-        Refuses(&["certs gen m2 --hosts --replace --yes"]),
+        Refuses(&["certs gen m2 --on hosts --force --yes"]),
     ),
     ("certs renew", Refuses(&["certs renew m2 --yes"])),
     ("certs revoke", Local),
     ("certs show", Local),
     ("certs sign", Local),
     (
-        "cluster grow",
-        Passes("cluster grow --to 3 --yes --endpoints URL --timeout 1s"),
-    ),
-    (
         "recover",
         Passes("recover x.db --yes --endpoints URL --timeout 1s"),
     ),
-    (
-        "cluster shrink",
-        Passes("cluster shrink --to 1 --yes --endpoints URL --timeout 1s"),
-    ),
     ("completions", Local),
-    ("config check", Passes("config check")),
     ("config schema", Local),
     ("config show", Passes("config show")),
     ("frontend run", Local),
-    ("frontend check", Passes("frontend check --nodes m2")),
-    ("frontend clean", Local),
+    ("frontend check", Passes("frontend check m2")),
     ("frontend drain", Local),
-    (
-        "frontend install",
-        Refuses(&[
-            "frontend install --nodes m2 --yes",
-            "frontend install --remove --nodes m2 --yes",
-        ]),
-    ),
-    ("frontend lint", Local),
+    ("frontend install", Refuses(&["frontend install m2 --yes"])),
     ("frontend once", Local),
     ("frontend probe", Local),
-    ("frontend status", Passes("frontend status --nodes m2")),
+    ("frontend status", Passes("frontend status m2")),
     ("frontend undrain", Local),
     (
         "render frontend",
         Refuses(&[
             "render frontend hosts --node m2 --yes",
-            "render frontend hosts --node m2 --stdout",
+            "render frontend hosts --node m2 --out -",
         ]),
     ),
     ("init", Local),
@@ -114,24 +92,17 @@ const COMMANDS: &[(&str, HostCheck)] = &[
         "render kubeadm",
         Passes("render kubeadm --kind join --node m2"),
     ),
-    ("kubeadm discover", Local),
     ("config upload", Passes("config upload --yes --timeout 1s")),
     ("kubeconfig", Passes("kubeconfig --timeout 1s")),
     ("man", Local),
     ("reset", Refuses(&["reset m2 --yes"])),
     ("render static-pod", Passes("render static-pod m2")),
-    ("manifest lint", Local),
     ("render systemd", Passes("render systemd m2")),
     ("certs renew-ca", Refuses(&["certs renew-ca --yes"])),
     ("certs rotate", Refuses(&["certs rotate etcd-ca --yes"])),
-    ("certs rotate-ca", Refuses(&["certs rotate-ca --yes"])),
     ("doctor", Passes("doctor --endpoints URL --timeout 1s")),
     // It examines as doctor does, and never ends.
     ("exporter", Local),
-    (
-        "alarm list",
-        Passes("alarm list --endpoints URL --timeout 1s"),
-    ),
     // These check hosts only after etcd has answered; see tests/e2e/host_identity.rs.
     (
         "member add",
@@ -197,17 +168,13 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("resume", Passes("resume --yes")),
     ("snapshot drill", Local),
     ("snapshot extract", Local),
-    ("snapshot hashkv", Local),
     ("snapshot inspect", Local),
     ("snapshot keygen", Local),
     ("snapshot list", Local),
     ("snapshot prune", Local),
     (
         "snapshot restore",
-        Refuses(&[
-            "snapshot restore s.db --name m2 --yes",
-            "snapshot restore --cluster s.db --yes --timeout 1s --without m1",
-        ]),
+        Refuses(&["snapshot restore s.db --name m2 --yes"]),
     ),
     (
         "snapshot save",
@@ -216,7 +183,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("snapshot schedule follow", Local),
     (
         "snapshot schedule install",
-        Refuses(&["snapshot schedule install --as systemd backups --nodes m2 --yes"]),
+        Refuses(&["snapshot schedule install --as systemd backups --node m2 --yes"]),
     ),
     (
         "snapshot schedule remove",
@@ -244,24 +211,6 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ),
 ];
 
-/// Former names that take the same arguments, and run the same function, as a command above.
-const ALIASES: [&str; 14] = [
-    "alarm disarm",
-    "apiserver repoint",
-    "bundle packages",
-    "cluster recover",
-    "compact",
-    "defrag",
-    "downgrade",
-    "frontend write",
-    "kubeadm config",
-    "kubeadm update",
-    "manifest etcd",
-    "manifest systemd",
-    "topology move",
-    "upgrade",
-];
-
 fn leaves(command: &clap::Command, path: &str, found: &mut BTreeSet<String>) {
     let children = command.get_subcommands();
     let children: Vec<_> = children.filter(|it| it.get_name() != "help").collect();
@@ -280,7 +229,6 @@ fn every_command_declares_its_host_check() {
     let listed: BTreeSet<_> = COMMANDS
         .iter()
         .map(|(name, _)| *name)
-        .chain(ALIASES)
         .map(str::to_owned)
         .collect();
     let missing: Vec<_> = all.symmetric_difference(&listed).collect();
@@ -305,7 +253,10 @@ fn sandbox() -> Sandbox {
          - {name: m1, address: 203.0.113.1, root: m1}\n- {name: m2, address: 203.0.113.2, root: m2}\n\
          - {name: e3, address: 203.0.113.3, root: e3, topology: external}\n",
     );
-    expect(0, sandbox.run("certs gen m2 --hosts --member-root m2=own"));
+    expect(
+        0,
+        sandbox.run("certs gen m2 --on hosts --member-root m2=own"),
+    );
     let manifest = MANIFEST.replace("10.0.0.11", "203.0.113.1");
     sandbox.file("m2/etc/kubernetes/manifests/etcd.yaml", &manifest);
     for name in [

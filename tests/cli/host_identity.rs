@@ -47,24 +47,24 @@ fn no_command_takes_this_machine_for_another_host() {
     let sandbox = sandbox();
     expect(0, sandbox.run("certs gen"));
     for args in [
-        "certs gen m2 --hosts",
-        "certs gen m2 --hosts --replace --yes",
+        "certs gen m2 --on hosts",
+        "certs gen m2 --on hosts --force --yes",
         "certs renew m2 --yes",
-        "certs csr m2 --hosts",
+        "certs csr m2 --on hosts",
         "snapshot restore s.db --name m2 --yes",
-        "snapshot restore --cluster s.db --yes --timeout 1s --without m1",
-        "apiserver repoint m2 --yes --servers https://203.0.113.1:2379 --timeout 1s",
-        "apiserver rollback m2 --yes --timeout 1s",
-        "frontend install --nodes m2 --yes",
-        "frontend write hosts --node m2 --yes",
+        "restore s.db --yes --timeout 1s --without m1",
+        "etcd repoint m2 --yes --servers https://203.0.113.1:2379 --timeout 1s",
+        "etcd repoint --servers previous m2 --yes --timeout 1s",
+        "frontend install m2 --yes",
+        "render frontend hosts --node m2 --yes",
     ] {
         refused(&sandbox, args, "host-unproven");
     }
     for args in [
-        "certs gen --hosts",
-        "certs gen m1 m2 --hosts",
-        "snapshot restore --cluster s.db --yes --timeout 1s",
-        "apiserver repoint --yes --servers https://203.0.113.1:2379 --timeout 1s",
+        "certs gen --on hosts",
+        "certs gen m1 m2 --on hosts",
+        "restore s.db --yes --timeout 1s",
+        "etcd repoint --yes --servers https://203.0.113.1:2379 --timeout 1s",
         "frontend install --yes",
     ] {
         refused(&sandbox, args, "hosts-share-root");
@@ -76,7 +76,7 @@ fn commands_that_read_no_host_need_no_identity_check() {
     let sandbox = sandbox();
     expect(0, sandbox.run("certs gen"));
     assert_eq!(sandbox.files_below("pki/nodes/m2").len(), 9);
-    expect(0, sandbox.run("certs gen m3 --hosts"));
+    expect(0, sandbox.run("certs gen m3 --on hosts"));
     expect(
         0,
         sandbox.run("snapshot restore s.db --name m2 --data-dir m2.etcd --yes"),
@@ -87,11 +87,11 @@ fn commands_that_read_no_host_need_no_identity_check() {
 #[test]
 fn a_machine_with_the_member_s_certificate_is_accepted() {
     let sandbox = sandbox();
-    expect(0, sandbox.run("certs gen m2 --hosts --member-root m2=/"));
+    expect(0, sandbox.run("certs gen m2 --on hosts --member-root m2=/"));
     let server = sandbox.read("host/pki/etcd/server.crt");
     // Its certificate now identifies the host as m2, not m1.
-    expect(0, sandbox.run("certs gen m2 --hosts"));
-    let run = expect(3, sandbox.run("certs gen m1 --hosts --replace --yes"));
+    expect(0, sandbox.run("certs gen m2 --on hosts"));
+    let run = expect(3, sandbox.run("certs gen m1 --on hosts --force --yes"));
     insta::assert_snapshot!(run.stderr, @r"
     refused [host-is-another]: nothing was changed
       this machine is not m1: [DIR]/host/pki/etcd/server.crt is the certificate of m2 at 203.0.113.2
@@ -108,7 +108,7 @@ fn a_mounted_root_of_another_member_is_refused() {
     let sandbox = sandbox();
     let manifest = MANIFEST.replace("10.0.0.11", "203.0.113.1");
     sandbox.file("m3/etc/kubernetes/manifests/etcd.yaml", &manifest);
-    let run = refused(&sandbox, "certs gen m3 --hosts", "host-is-another");
+    let run = refused(&sandbox, "certs gen m3 --on hosts", "host-is-another");
     insta::assert_snapshot!(run.stderr, @r"
     refused [host-is-another]: nothing was changed
       the host below m3 is not m3: /etc/kubernetes/manifests/etcd.yaml starts m1 at 203.0.113.1
@@ -117,7 +117,7 @@ fn a_mounted_root_of_another_member_is_refused() {
     ");
     // Two paths to the same directory are detected.
     symlink("m3", sandbox.path().join("again")).unwrap();
-    let args = "certs gen m1 m3 --hosts --member-root m1=again";
+    let args = "certs gen m1 m3 --on hosts --member-root m1=again";
     refused(&sandbox, args, "hosts-share-root");
 }
 
@@ -127,7 +127,7 @@ fn data_on_a_mounted_root_says_whose_it_is() {
     let data = format!("m3{}/host/data", sandbox.path().display());
     let args = format!("snapshot restore s.db --name m1 --data-dir {data} --yes");
     expect(0, sandbox.run(&args));
-    let run = refused(&sandbox, "certs gen m3 --hosts", "host-is-another");
+    let run = refused(&sandbox, "certs gen m3 --on hosts", "host-is-another");
     let expected = "holds the data of m1 at 203.0.113.1";
     assert!(run.stderr.contains(expected), "{}", run.stderr);
 }
@@ -135,7 +135,10 @@ fn data_on_a_mounted_root_says_whose_it_is() {
 #[test]
 fn a_change_on_one_host_is_not_undone_on_another() {
     let sandbox = sandbox();
-    expect(0, sandbox.run("certs gen m2 --hosts --member-root m2=m2"));
+    expect(
+        0,
+        sandbox.run("certs gen m2 --on hosts --member-root m2=m2"),
+    );
     let made = sandbox.files_below("m2");
     let run = expect(3, sandbox.run("undo --yes"));
     assert!(run.stderr.contains("[host-unproven]"), "{}", run.stderr);
@@ -149,7 +152,7 @@ fn a_failed_mount_is_not_a_new_host() {
     let sandbox = sandbox();
     expect(0, sandbox.run("certs gen"));
     fs::create_dir(sandbox.path().join("m3")).unwrap();
-    let run = refused(&sandbox, "certs gen m3 --hosts", "host-root-missing");
+    let run = refused(&sandbox, "certs gen m3 --on hosts", "host-root-missing");
     insta::assert_snapshot!(run.stderr, @r"
     refused [host-root-missing]: nothing was changed
       m3: its root directory m3 is empty
@@ -157,21 +160,21 @@ fn a_failed_mount_is_not_a_new_host() {
     ");
     for args in [
         "certs renew m3 --yes",
-        "certs csr m3 --hosts",
+        "certs csr m3 --on hosts",
         "snapshot restore s.db --name m3 --yes",
-        "snapshot restore --cluster s.db --yes --timeout 1s --without m1 --without m2",
-        "apiserver repoint m3 --yes --servers https://203.0.113.1:2379 --timeout 1s",
-        "frontend install --nodes m3 --yes",
+        "restore s.db --yes --timeout 1s --without m1 --without m2",
+        "etcd repoint m3 --yes --servers https://203.0.113.1:2379 --timeout 1s",
+        "frontend install m3 --yes",
     ] {
         refused(&sandbox, args, "host-root-missing");
         assert!(sandbox.files_below("m3").is_empty(), "{args}");
     }
     // An empty mount point may contain lost+found.
     fs::create_dir(sandbox.path().join("m3/lost+found")).unwrap();
-    refused(&sandbox, "certs gen m3 --hosts", "host-root-missing");
+    refused(&sandbox, "certs gen m3 --on hosts", "host-root-missing");
     // A root that does not exist yet is allowed, for collecting a host's files.
     fs::remove_dir_all(sandbox.path().join("m3")).unwrap();
-    expect(0, sandbox.run("certs gen m3 --hosts"));
+    expect(0, sandbox.run("certs gen m3 --on hosts"));
 }
 
 #[test]
@@ -205,7 +208,7 @@ fn a_member_with_ssh_is_not_this_machine_by_its_address_alone() {
             &format!(
                 "code=0; unshare --net --uts sh -c 'hostname {host_name}; ip link set lo up; \
                  ip addr add 203.0.113.2/32 dev lo; \
-                 {etcdha} certs gen --hosts --state-dir state' </dev/null >said 2>&1 || code=$?; \
+                 {etcdha} certs gen --on hosts --state-dir state' </dev/null >said 2>&1 || code=$?; \
                  echo $code >code"
             ),
         );

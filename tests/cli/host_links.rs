@@ -46,7 +46,7 @@ fn certificates_are_issued_renewed_and_checked_where_the_host_has_them() {
     let sandbox = Sandbox::with_state();
     cluster(&sandbox, "/etc/kubernetes/pki");
     let [there, here] = linked(&sandbox, "m2", "etc/kubernetes/pki", "ssl");
-    expect(0, sandbox.run("certs gen --hosts"));
+    expect(0, sandbox.run("certs gen --on hosts"));
     let server = format!("{there}/etcd/server.crt");
     let first = sandbox.read(&server);
     expect(0, sandbox.run("certs renew m2 --yes"));
@@ -85,8 +85,8 @@ fn the_data_of_each_host_is_planned_where_it_lies() {
             &manifest,
         );
     }
-    expect(0, sandbox.run("certs gen --hosts"));
-    let args = "snapshot restore --cluster s.db --dry-run --timeout 1s -o json";
+    expect(0, sandbox.run("certs gen --on hosts"));
+    let args = "restore s.db --dry-run --timeout 1s -o json";
     let run = expect(0, sandbox.run(args));
     let plan: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
     let steps = plan["steps"].as_array().unwrap().iter();
@@ -133,11 +133,9 @@ fn a_host_is_read_through_its_links() {
         sandbox.file(&format!("{pki}/etcd/{name}.crt"), &certificate.cert.pem());
         sandbox.file(&format!("{pki}/etcd/{name}.key"), "");
     }
-    let run = expect(0, sandbox.run("init --from-host --root host"));
+    let run = expect(0, sandbox.run("discover --root host"));
     assert!(run.all().contains("4 certificates"), "{}", run.all());
-    let linted = sandbox.run(&format!(
-        "manifest lint {manifests}/etcd.yaml --root host -o json"
-    ));
+    let linted = sandbox.run(&format!("lint {manifests}/etcd.yaml --root host -o json"));
     assert!(!linted.stdout.contains("\"M014\""), "{}", linted.stdout);
 }
 
@@ -158,8 +156,9 @@ fn a_path_that_is_typed_below_a_mounted_root_goes_through_that_host_s_links() {
         "host/etc/kubernetes/manifests/etcd.yaml",
         "host/etc/kubernetes/manifests/etcd.yaml --root host",
     ] {
-        let linted = sandbox.run(&format!("manifest lint {typed} -o json"));
+        let linted = sandbox.run(&format!("lint {typed} -o json"));
         let linted: serde_json::Value = serde_json::from_str(&linted.stdout).unwrap();
+        let linted = &linted["manifests"];
         assert_eq!(linted["files"], 1, "{typed}: {linted}");
         let rules = linted["findings"].as_array().unwrap().iter();
         let rules: Vec<_> = rules.map(|it| it["rule"].as_str().unwrap()).collect();

@@ -40,7 +40,7 @@ fn kubeadm_host() -> Sandbox {
 #[test]
 fn a_kubeadm_host_is_read_and_adopted() {
     let sandbox = kubeadm_host();
-    let run = sandbox.run("init --from-host --root host --name prod");
+    let run = sandbox.run("discover --root host --name prod");
     insta::assert_snapshot!(run.all(), @r#"
     exit 0
     --- stdout
@@ -48,10 +48,11 @@ fn a_kubeadm_host_is_read_and_adopted() {
     Wrote etcdha.yaml: cluster "prod", 1 member (m1 10.0.0.11), etcd 3.4.13, stacked.
     Next: add the other control plane nodes under members:, then etcdha lint
     --- stderr
+    warning: the members could not be listed: no endpoint answers: connect to https://10.0.0.11:2379: Network is unreachable (os error 101)
     "#);
     insta::assert_snapshot!(sandbox.read("etcdha.yaml"));
     assert!(!sandbox.has("backup.key"));
-    let check = sandbox.run("config check");
+    let check = sandbox.run("lint");
     assert_eq!(check.code, 0, "{}", check.stdout);
 }
 
@@ -59,7 +60,7 @@ fn a_kubeadm_host_is_read_and_adopted() {
 fn paths_stay_valid_when_the_file_is_written_elsewhere() {
     let sandbox = kubeadm_host();
     sandbox.file("conf/readme", "");
-    let run = sandbox.run("init --from-host --root host --pki-dir mine -c conf/prod.yaml");
+    let run = sandbox.run("discover --root host --pki-dir mine -c conf/prod.yaml");
     assert_eq!(run.code, 0, "{}", run.stderr);
     let shown = sandbox.run("config show -c conf/prod.yaml").stdout;
     assert!(
@@ -73,7 +74,7 @@ fn paths_stay_valid_when_the_file_is_written_elsewhere() {
 fn a_file_that_is_there_is_kept() {
     let sandbox = kubeadm_host();
     sandbox.file("etcdha.yaml", "mine\n");
-    let run = sandbox.run("init --from-host --root host");
+    let run = sandbox.run("discover --root host");
     insta::assert_snapshot!(run.all(), @r"
     exit 3
     --- stdout
@@ -83,14 +84,14 @@ fn a_file_that_is_there_is_kept() {
     fix: --force replaces it; -c FILE writes elsewhere; --dry-run only shows
     ");
     assert_eq!(sandbox.read("etcdha.yaml"), "mine\n");
-    assert_eq!(sandbox.run("init --from-host --root host --force").code, 0);
+    assert_eq!(sandbox.run("discover --root host --force").code, 0);
     assert!(sandbox.read("etcdha.yaml").contains("kind: Cluster"));
 }
 
 #[test]
 fn a_dry_run_prints_and_writes_nothing() {
     let sandbox = kubeadm_host();
-    let run = sandbox.run("init --from-host --root host --dry-run");
+    let run = sandbox.run("discover --root host --dry-run");
     assert!(run.stdout.contains("name: m1"), "{}", run.stdout);
     assert!(!Path::new(&sandbox.path().join("etcdha.yaml")).exists());
 }
@@ -99,14 +100,14 @@ fn a_dry_run_prints_and_writes_nothing() {
 fn a_member_made_by_hand_brings_its_neighbours_and_its_layout() {
     let sandbox = Sandbox::new();
     sandbox.file("host/etc/kubernetes/manifests/etcd.yaml", BY_HAND);
-    let run = sandbox.run("init --from-host --root host --dry-run -o json");
+    let run = sandbox.run("discover --root host --dry-run -o json");
     insta::assert_snapshot!(run.stderr, @r"
     warning: members from --initial-cluster, which etcd reads at its first start only: etcd1, etcd3; compare with etcdha member list
-    warning: no kube-apiserver runs on this host: read as external where --topology is not given
     warning: host/etc/etcd/pki/ca.pem does not exist
     warning: host/etc/etcd/pki/ca-key.pem does not exist: bring the CA's key there, or correct pki.ca.key
     warning: host/etc/etcd/pki/server.pem does not exist
     warning: host/etc/etcd/pki/peer2.pem does not exist
+    warning: the members could not be listed: no CA certificate to verify etcd with; looked for host/etc/etcd/pki/ca.pem, pki/ca.pem, pki/nodes/etcd1/ca.pem, pki/nodes/etcd2/ca.pem, pki/nodes/etcd3/ca.pem, /etc/etcd/pki/ca.pem, /etc/kubernetes/pki/ca.pem
     ");
     let document: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
     insta::assert_snapshot!(document["content"].as_str().unwrap());
@@ -115,26 +116,26 @@ fn a_member_made_by_hand_brings_its_neighbours_and_its_layout() {
 #[test]
 fn what_decides_how_a_member_runs_is_never_guessed() {
     let sandbox = Sandbox::new();
-    insta::assert_snapshot!(sandbox.run("init --from-host --root host").all(), @r"
+    insta::assert_snapshot!(sandbox.run("discover --root host").all(), @r"
     exit 2
     --- stdout
     --- stderr
-    error: host/etc/kubernetes/manifests/etcd.yaml does not exist: this host runs no etcd as a static pod or a service
-    fix: run it on a control plane node, name its root (--root DIR), or name the members: --member m1=10.0.0.11
+    error: host/etc/kubernetes/manifests holds neither etcd.yaml nor kube-apiserver.yaml, and no service runs etcd
+    fix: name a host that runs etcd or a control plane, or its root: --root DIR
     ");
     let manifest = "host/etc/kubernetes/manifests/etcd.yaml";
     sandbox.file(manifest, &KUBEADM.replace("3.4.13-0", "latest"));
-    insta::assert_snapshot!(sandbox.run("init --from-host --root host").all(), @r"
+    insta::assert_snapshot!(sandbox.run("discover --root host").all(), @r"
     exit 2
     --- stdout
     --- stderr
     error: host/etc/kubernetes/manifests/etcd.yaml: the image k8s.gcr.io/etcd:latest does not name a release of etcd
     fix: name the release that runs (etcd --version shows it): --etcd-version 3.5.24
     ");
-    let run = sandbox.run("init --from-host --root host --etcd-version 3.4.13 --dry-run");
+    let run = sandbox.run("discover --root host --etcd-version 3.4.13 --dry-run");
     assert_eq!(run.code, 0, "{}", run.stderr);
     sandbox.file(manifest, &KUBEADM.replace("--name=m1", "--name=$(NODE)"));
-    insta::assert_snapshot!(sandbox.run("init --from-host --root host").all(), @r#"
+    insta::assert_snapshot!(sandbox.run("discover --root host").all(), @r#"
     exit 2
     --- stdout
     --- stderr
@@ -142,7 +143,7 @@ fn what_decides_how_a_member_runs_is_never_guessed() {
     fix: add --member m1=10.0.0.11 to this command, with the node's name for m1
     "#);
     sandbox.file(manifest, "kind: Deployment\n");
-    insta::assert_snapshot!(sandbox.run("init --from-host --root host").all(), @r"
+    insta::assert_snapshot!(sandbox.run("discover --root host").all(), @r"
     exit 2
     --- stdout
     --- stderr

@@ -1,10 +1,10 @@
-//! `init --from-host` on manually modified hosts: each is read, or the printed fix works.
+//! `discover` on manually modified hosts: each is read, or the printed fix works.
 
 use crate::harness::{Run, Sandbox, expect};
 
 const KUBEADM: &str = include_str!("../data/manifests/etcd-kubeadm-1.20.yaml");
 const MANIFEST: &str = "host/etc/kubernetes/manifests/etcd.yaml";
-const READ: &str = "init --from-host --root host";
+const READ: &str = "discover --root host";
 
 /// A host whose etcd manifest is kubeadm's with these changes.
 fn host(edits: &[(&str, &str)]) -> Sandbox {
@@ -16,6 +16,15 @@ fn host(edits: &[(&str, &str)]) -> Sandbox {
     }
     sandbox.file(MANIFEST, &text);
     sandbox
+}
+
+/// Reads the host again as a master, and renders kubeadm's configuration for it.
+fn render_kubeadm(sandbox: &Sandbox) -> Run {
+    expect(
+        0,
+        sandbox.run(&format!("{READ} --force --topology stacked")),
+    );
+    sandbox.run("render kubeadm --kind cluster")
 }
 
 /// The arguments that a fix says to add to the command.
@@ -33,7 +42,7 @@ fn a_manually_restored_data_dir_is_kept() {
         spec.contains("\n  dataDir: /var/lib/etcd-from-backup\n"),
         "{spec}"
     );
-    let pod = expect(0, sandbox.run("manifest etcd")).stdout;
+    let pod = expect(0, sandbox.run("render static-pod")).stdout;
     for line in [
         "- --data-dir=/var/lib/etcd-from-backup\n",
         "- mountPath: /var/lib/etcd-from-backup\n",
@@ -41,11 +50,7 @@ fn a_manually_restored_data_dir_is_kept() {
     ] {
         assert!(pod.contains(line), "{line}{pod}");
     }
-    let kubeadm = expect(
-        0,
-        sandbox.run("kubeadm config --kind cluster --topology stacked"),
-    )
-    .stdout;
+    let kubeadm = expect(0, render_kubeadm(&sandbox)).stdout;
     assert!(
         kubeadm.contains("dataDir: /var/lib/etcd-from-backup\n"),
         "{kubeadm}"
@@ -137,7 +142,7 @@ fn a_different_etcd_name_is_kept_in_the_file() {
         spec.contains("- name: m1\n    address: 10.0.0.11\n    etcdName: CP_1\n"),
         "{spec}"
     );
-    let pod = expect(0, sandbox.run("manifest etcd")).stdout;
+    let pod = expect(0, sandbox.run("render static-pod")).stdout;
     for flag in [
         "--name=CP_1\n",
         "--initial-cluster=CP_1=https://10.0.0.11:2380\n",
@@ -200,13 +205,11 @@ fn metrics_for_prometheus_stay_on_every_member() {
     );
     let flag = "--listen-metrics-urls=http://0.0.0.0:2381\n";
     assert!(
-        expect(0, sandbox.run("manifest etcd"))
+        expect(0, sandbox.run("render static-pod"))
             .stdout
             .contains(flag)
     );
-    let kubeadm = sandbox
-        .run("kubeadm config --kind cluster --topology stacked")
-        .stdout;
+    let kubeadm = render_kubeadm(&sandbox).stdout;
     assert!(kubeadm.contains("http://0.0.0.0:2381"), "{kubeadm}");
 }
 

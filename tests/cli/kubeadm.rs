@@ -23,10 +23,10 @@ frontend: {vip: 10.0.0.100}
 fn a_file_is_printed_for_the_release_that_is_declared() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", THREE);
-    insta::assert_snapshot!(sandbox.run("kubeadm config").all());
-    let join = expect(0, sandbox.run("kubeadm config --kind join --node m2"));
+    insta::assert_snapshot!(sandbox.run("render kubeadm").all());
+    let join = expect(0, sandbox.run("render kubeadm --kind join --node m2"));
     assert!(join.stdout.contains("kind: JoinConfiguration"));
-    let json = expect(0, sandbox.run("kubeadm config --kind cluster -o json"));
+    let json = expect(0, sandbox.run("render kubeadm --kind cluster -o json"));
     let document: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     assert_eq!(document["kind"], "KubeadmConfig");
     assert_eq!(document["api"], "v1beta4");
@@ -41,7 +41,7 @@ fn a_file_is_printed_for_the_release_that_is_declared() {
 fn a_file_is_written_for_its_owner_and_not_over_another() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", THREE);
-    insta::assert_snapshot!(sandbox.run("kubeadm config --out k.yaml").all(), @r"
+    insta::assert_snapshot!(sandbox.run("render kubeadm --out k.yaml").all(), @r"
     exit 0
     --- stdout
     --- stderr
@@ -49,12 +49,12 @@ fn a_file_is_written_for_its_owner_and_not_over_another() {
     It is for a new cluster. For a running one: etcdha config upload
     ");
     assert_eq!(sandbox.mode("k.yaml"), 0o600);
-    expect(0, sandbox.run("kubeadm config --out k.yaml"));
-    let other = expect(3, sandbox.run("kubeadm config --kind cluster --out k.yaml"));
+    expect(0, sandbox.run("render kubeadm --out k.yaml"));
+    let other = expect(3, sandbox.run("render kubeadm --kind cluster --out k.yaml"));
     assert!(other.stderr.contains("file-exists"), "{}", other.stderr);
     expect(
         0,
-        sandbox.run("kubeadm config --kind cluster --out k.yaml --force"),
+        sandbox.run("render kubeadm --kind cluster --out k.yaml --force"),
     );
 }
 
@@ -63,18 +63,21 @@ fn what_kubeadm_cannot_express_is_a_usage_error() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", THREE);
     let mut outputs = vec![
-        sandbox.run("kubeadm config --api v1beta2").all(),
-        sandbox.run("kubeadm config --kind join").all(),
-        sandbox.run("kubeadm config --kind join --node m9").all(),
+        sandbox.run("render kubeadm --api v1beta2").all(),
+        sandbox.run("render kubeadm --kind join").all(),
+        sandbox.run("render kubeadm --kind join --node m9").all(),
     ];
     sandbox.file(
         "etcdha.yaml",
         &THREE.replace("frontend: {vip: 10.0.0.100}\n", ""),
     );
-    outputs.push(sandbox.run("kubeadm config").all());
-    let external = "--topology external --member e1=10.1.0.1 --etcd-version 3.5.24";
+    outputs.push(sandbox.run("render kubeadm").all());
     let elsewhere = Sandbox::new();
-    outputs.push(elsewhere.run(&format!("kubeadm config {external}")).all());
+    expect(
+        0,
+        elsewhere.run("init --topology external --member e1=10.1.0.1 --etcd-version 3.5.24"),
+    );
+    outputs.push(elsewhere.run("render kubeadm").all());
     insta::assert_snapshot!(outputs.join("\n"));
 }
 
@@ -105,7 +108,9 @@ fn the_users_own_configuration_is_part_of_what_is_rendered() {
     expect(2, sandbox.run("render kubeadm --api v1beta3"));
     let pod = printed("render static-pod m1");
     assert!(pod.contains("mirror.test/k8s/etcd:3.5.24-0"), "{pod}");
-    let pod = printed("render static-pod m1 --etcd-version 3.5.21");
+    let older = sandbox.read("etcdha.yaml").replace("3.5.24", "3.5.21");
+    sandbox.file("etcdha.yaml", &older);
+    let pod = printed("render static-pod m1");
     assert!(pod.contains("mirror.test/k8s/etcd:3.5.21-0"), "{pod}");
 }
 
@@ -151,12 +156,12 @@ fn hosts_become_one_cluster_file() {
     let sandbox = Sandbox::new();
     host(&sandbox, "m1", &[]);
     host(&sandbox, "m2", &SECOND);
-    insta::assert_snapshot!(sandbox.run("kubeadm discover --root m1 --root m2").all());
+    insta::assert_snapshot!(sandbox.run("discover --root m1 --root m2").all());
     let shown = expect(0, sandbox.run("config show -o json")).stdout;
     let spec: serde_json::Value = serde_json::from_str(&shown).unwrap();
     assert_eq!(spec["members"][1]["name"], "m2");
     assert_eq!(spec["kubernetes"]["version"], "v1.20.2");
-    let again = sandbox.run("kubeadm discover --root m1 --root m2");
+    let again = sandbox.run("discover --root m1 --root m2");
     assert_eq!(again.code, 3, "{}", again.all());
 }
 
@@ -192,7 +197,7 @@ fn an_endpoint_that_is_the_first_masters_address_is_kept_with_a_warning() {
             );
             sandbox.file(&format!("{name}/etc/kubernetes/admin.conf"), &text);
         }
-        let run = sandbox.run("kubeadm discover --root m1 --root m2 --dry-run");
+        let run = sandbox.run("discover --root m1 --root m2 --dry-run");
         expect(code, run).all()
     };
     let shared = discover(0, ["10.0.0.11", "10.0.0.11"]);
@@ -212,7 +217,7 @@ fn one_host_by_two_paths_is_not_two_masters() {
     host(&sandbox, "m1", &[]);
     symlink("m1", sandbox.path().join("again")).unwrap();
     for second in ["m1", "./m1", "again"] {
-        let args = format!("kubeadm discover --root m1 --root {second}");
+        let args = format!("discover --root m1 --root {second}");
         let run = expect(3, sandbox.run(&args));
         assert!(
             run.stderr.contains("are the same host: m1"),
@@ -236,11 +241,9 @@ fn hosts_that_are_not_one_cluster_are_refused_by_name() {
     host(&sandbox, "m2", &other);
     sandbox.file("worker/etc/hostname", "w1\n");
     let outputs = [
-        sandbox.run("kubeadm discover --root m1 --root m2").all(),
-        sandbox.run("kubeadm discover --root m1 --root m1").all(),
-        sandbox
-            .run("kubeadm discover --root m1 --root worker")
-            .all(),
+        sandbox.run("discover --root m1 --root m2").all(),
+        sandbox.run("discover --root m1 --root m1").all(),
+        sandbox.run("discover --root m1 --root worker").all(),
     ];
     insta::assert_snapshot!(outputs.join("\n"));
     assert!(!sandbox.has("etcdha.yaml"));

@@ -1,4 +1,4 @@
-//! `manifest etcd`, `systemd` and `lint` from the command line.
+//! `render static-pod`, `render systemd` and `lint` from the command line.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -52,7 +52,7 @@ fn errors_in_a_hand_written_manifest_are_reported() {
         ],
     );
     sandbox.file("etcd2.yaml", &text);
-    insta::assert_snapshot!(sandbox.run("manifest lint etcd2.yaml --no-host-files").all(), @r#"
+    insta::assert_snapshot!(sandbox.run("lint etcd2.yaml --no-host-files").all(), @r#"
     exit 5
     --- stdout
     etcd2.yaml:19  error    M021 client-cert-auth-off
@@ -68,7 +68,7 @@ fn errors_in_a_hand_written_manifest_are_reported() {
     16 rules not applied for lack of the hosts' files: --root DIR tells where they are, -o json lists the rules
     --- stderr
     "#);
-    let errors = sandbox.run("manifest lint etcd2.yaml --no-host-files --errors-only -q");
+    let errors = sandbox.run("lint etcd2.yaml --no-host-files --errors-only -q");
     assert_eq!(errors.code, 5);
     assert!(
         errors.stdout.ends_with("2 errors, 0 warnings in 1 file\n"),
@@ -82,14 +82,9 @@ fn warnings_fail_only_with_strict() {
     let sandbox = Sandbox::new();
     let text = edited(BY_HAND, &[("bytes=8589934592", "bytes=17179869184")]);
     sandbox.file("etcd.yaml", &text);
+    assert_eq!(sandbox.run("lint etcd.yaml --no-host-files").code, 0);
     assert_eq!(
-        sandbox.run("manifest lint etcd.yaml --no-host-files").code,
-        0
-    );
-    assert_eq!(
-        sandbox
-            .run("manifest lint etcd.yaml --no-host-files --strict")
-            .code,
+        sandbox.run("lint etcd.yaml --no-host-files --strict").code,
         5
     );
 }
@@ -102,10 +97,11 @@ fn findings_are_a_document_for_programs() {
         &[("https://127.0.0.1:2379", "http://127.0.0.1:2379")],
     );
     sandbox.file("kube-apiserver.yaml", &text);
-    let run = sandbox.run("manifest lint kube-apiserver.yaml --no-host-files -o json");
+    let run = sandbox.run("lint kube-apiserver.yaml --no-host-files -o json");
     assert_eq!(run.code, 5);
     let document: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
-    assert_eq!(document["kind"], "ManifestLint");
+    assert_eq!(document["kind"], "Lint");
+    let document = &document["manifests"];
     assert_eq!(document["errors"], 1);
     insta::assert_snapshot!(serde_json::to_string_pretty(&document["findings"][0]).unwrap(), @r#"
     {
@@ -126,7 +122,7 @@ fn findings_are_a_document_for_programs() {
 fn an_invalid_pod_is_a_finding_and_a_missing_file_an_error() {
     let sandbox = Sandbox::new();
     sandbox.file("etcd.yaml", "kind: Pod\nspec:\n  containers: etcd\n");
-    insta::assert_snapshot!(sandbox.run("manifest lint etcd.yaml").all(), @r#"
+    insta::assert_snapshot!(sandbox.run("lint etcd.yaml").all(), @r#"
     exit 5
     --- stdout
     etcd.yaml:1  error    M000 not-a-pod
@@ -135,7 +131,7 @@ fn an_invalid_pod_is_a_finding_and_a_missing_file_an_error() {
     1 error, 0 warnings in 1 file
     --- stderr
     "#);
-    insta::assert_snapshot!(sandbox.run("manifest lint none.yaml").all(), @r#"
+    insta::assert_snapshot!(sandbox.run("lint none.yaml").all(), @r#"
     exit 1
     --- stdout
     --- stderr
@@ -146,7 +142,7 @@ fn an_invalid_pod_is_a_finding_and_a_missing_file_an_error() {
         "empty/readme",
         "kind: Pod\napiVersion: v1\nmetadata: {}\nspec: {containers: [{name: a}]}",
     );
-    insta::assert_snapshot!(sandbox.run("manifest lint empty").all(), @r#"
+    insta::assert_snapshot!(sandbox.run("lint empty").all(), @r#"
     exit 2
     --- stdout
     --- stderr
@@ -195,14 +191,14 @@ fn chmod(sandbox: &Sandbox, name: &str) {
 fn rendered_manifests_pass_and_foreign_ones_do_not() {
     let sandbox = declared();
     for name in ["m1", "m2"] {
-        let run = sandbox.run(&format!("manifest etcd {name}"));
+        let run = sandbox.run(&format!("render static-pod {name}"));
         node(&sandbox, name, good(&run));
     }
-    let alone = sandbox.run("manifest lint m1/etc/kubernetes/manifests");
+    let alone = sandbox.run("lint m1/etc/kubernetes/manifests");
     assert_eq!(good(&alone), "Nothing is wrong in 1 file\n");
     // Each has its own CA, which only shows when they are linted together.
-    let both = sandbox
-        .run("manifest lint m1/etc/kubernetes/manifests m2/etc/kubernetes/manifests/etcd.yaml -q");
+    let both =
+        sandbox.run("lint m1/etc/kubernetes/manifests m2/etc/kubernetes/manifests/etcd.yaml -q");
     insta::assert_snapshot!(both.all(), @r#"
     exit 5
     --- stdout
@@ -215,7 +211,7 @@ fn rendered_manifests_pass_and_foreign_ones_do_not() {
     // A backup in the manifest directory, and a manifest on the wrong host.
     let m2 = sandbox.read("m2/etc/kubernetes/manifests/etcd.yaml");
     sandbox.file("m1/etc/kubernetes/manifests/etcd.yaml.bak", &m2);
-    let run = sandbox.run("manifest lint m1/etc/kubernetes/manifests/etcd.yaml m1/etc/kubernetes/manifests/etcd.yaml.bak -q --errors-only");
+    let run = sandbox.run("lint m1/etc/kubernetes/manifests/etcd.yaml m1/etc/kubernetes/manifests/etcd.yaml.bak -q --errors-only");
     insta::assert_snapshot!(run.all(), @r#"
     exit 5
     --- stdout
@@ -236,13 +232,15 @@ fn rendered_manifests_pass_and_foreign_ones_do_not() {
 #[test]
 fn a_manifest_is_printed_or_written_once() {
     let sandbox = declared();
-    let printed = sandbox.run("manifest etcd m2 --cluster-state existing --initial-members m1,m2");
+    let printed =
+        sandbox.run("render static-pod m2 --cluster-state existing --initial-members m1,m2");
     let text = good(&printed);
     assert!(
         text.contains("--initial-cluster=m1=https://10.0.0.11:2380,m2=https://10.0.0.12:2380\n")
     );
     assert!(text.contains("--initial-cluster-state=existing\n"));
-    let args = "manifest etcd m2 --cluster-state existing --initial-members m1,m2 --out m2.yaml";
+    let args =
+        "render static-pod m2 --cluster-state existing --initial-members m1,m2 --out m2.yaml";
     insta::assert_snapshot!(sandbox.run(args).all(), @r#"
     exit 0
     --- stdout
@@ -256,7 +254,7 @@ fn a_manifest_is_printed_or_written_once() {
         .mode();
     assert_eq!(mode & 0o777, 0o600);
     assert_eq!(sandbox.run(args).code, 0);
-    insta::assert_snapshot!(sandbox.run("manifest etcd m2 --out m2.yaml").all(), @r#"
+    insta::assert_snapshot!(sandbox.run("render static-pod m2 --out m2.yaml").all(), @r#"
     exit 3
     --- stdout
     --- stderr
@@ -265,10 +263,12 @@ fn a_manifest_is_printed_or_written_once() {
     fix: --force replaces it; without an output path, the text is printed
     "#);
     assert_eq!(
-        sandbox.run("manifest etcd m2 --out m2.yaml --force").code,
+        sandbox
+            .run("render static-pod m2 --out m2.yaml --force")
+            .code,
         0
     );
-    let json = sandbox.run("manifest etcd m1 --attempt 2 -o json");
+    let json = sandbox.run("render static-pod m1 --attempt 2 -o json");
     let pod: serde_json::Value = serde_json::from_str(good(&json)).unwrap();
     assert_eq!(pod["metadata"]["annotations"]["etcdha.dev/attempt"], "2");
 }
@@ -278,9 +278,9 @@ fn what_etcd_would_refuse_is_reported_up_front() {
     let sandbox = declared();
     insta::assert_snapshot!(
         [
-            sandbox.run("manifest etcd").all(),
-            sandbox.run("manifest etcd m9").all(),
-            sandbox.run("manifest etcd m1 --cluster-state existing --initial-members m1").all(),
+            sandbox.run("render static-pod").all(),
+            sandbox.run("render static-pod m9").all(),
+            sandbox.run("render static-pod m1 --cluster-state existing --initial-members m1").all(),
         ]
         .join("\n"),
         @r#"
@@ -311,9 +311,10 @@ fn a_unit_and_its_environment_are_printed_or_written() {
     let sandbox = Sandbox::new();
     let cluster =
         "--topology external --etcd-version 3.5.16 --member e1=10.0.9.1 --pki-layout cfssl";
-    let printed = sandbox.run(&format!("manifest systemd {cluster}"));
+    assert_eq!(sandbox.run(&format!("init {cluster}")).code, 0);
+    let printed = sandbox.run("render systemd");
     insta::assert_snapshot!(good(&printed));
-    let written = sandbox.run(&format!("manifest systemd {cluster} --out-dir e1"));
+    let written = sandbox.run("render systemd --out e1");
     insta::assert_snapshot!(written.all(), @r#"
     exit 0
     --- stdout
@@ -332,8 +333,9 @@ fn a_unit_and_its_environment_are_printed_or_written() {
 #[test]
 fn a_unit_is_a_document_for_programs() {
     let sandbox = Sandbox::new();
-    let args =
-        "manifest systemd --topology external --etcd-version 3.5.16 --member e1=10.0.9.1 -o json";
+    let init = "init --topology external --etcd-version 3.5.16 --member e1=10.0.9.1";
+    assert_eq!(sandbox.run(init).code, 0);
+    let args = "render systemd -o json";
     let document: serde_json::Value = serde_json::from_str(good(&sandbox.run(args))).unwrap();
     let fields: Vec<_> = document.as_object().unwrap().keys().cloned().collect();
     let expected = [
@@ -368,7 +370,7 @@ fn a_dollar_reaches_etcd_as_it_was_written() {
     let declared = CLUSTER.replace("{version: 3.5.16, quotaBackendBytes: 8589934592}", etcd);
     assert!(declared.contains("$$1"), "{declared}");
     sandbox.file("etcdha.yaml", &declared);
-    let run = sandbox.run("manifest etcd m1");
+    let run = sandbox.run("render static-pod m1");
     let pod = good(&run);
     for line in [
         "- --data-dir=/var/lib/etcd$$$$1\n",
@@ -378,7 +380,7 @@ fn a_dollar_reaches_etcd_as_it_was_written() {
         assert!(pod.contains(line), "{line}{pod}");
     }
     sandbox.file("etcd.yaml", pod);
-    let lint = sandbox.run("manifest lint etcd.yaml --no-host-files");
+    let lint = sandbox.run("lint etcd.yaml --no-host-files");
     assert!(
         good(&lint).starts_with("Nothing is wrong"),
         "{}",
@@ -390,7 +392,7 @@ fn a_dollar_reaches_etcd_as_it_was_written() {
 fn an_error_in_many_files_is_reported_once() {
     let sandbox = declared();
     let text = sandbox
-        .run("manifest etcd m1")
+        .run("render static-pod m1")
         .stdout
         .replace("--quota-backend-bytes=8589934592", "--max-wals=5");
     for number in 0..30 {
@@ -399,7 +401,7 @@ fn an_error_in_many_files_is_reported_once() {
             &text.replace("  name: etcd\n", &format!("  name: e{number}\n")),
         );
     }
-    let run = sandbox.run("manifest lint d -q");
+    let run = sandbox.run("lint d -q");
     assert_eq!(run.code, 5);
     for message in [
         "    and the same in 29 more places\n",

@@ -1,4 +1,4 @@
-//! Compares `manifest lint` with the real etcd: etcd exits on exactly the flags that lint says it
+//! Compares `lint` with the real etcd: etcd exits on exactly the flags that lint says it
 //! exits on.
 
 #![expect(
@@ -62,9 +62,9 @@ fn lint_expects_an_exit(sandbox: &Sandbox, flags: &[String]) -> bool {
         writeln!(pod, "    - {flag:?}").unwrap();
     }
     sandbox.file("etcd.yaml", &pod);
-    let run = sandbox.run("manifest lint etcd.yaml --no-host-files -o json");
+    let run = sandbox.run("lint etcd.yaml --no-host-files -o json");
     let document: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
-    let found = document["findings"].as_array().unwrap();
+    let found = document["manifests"]["findings"].as_array().unwrap();
     let is_exit = |id: &str| all_rules().any(|rule| rule.id == id && rule.why.contains("exits"));
     // Ignore other findings: the test supplies its own data directory.
     found

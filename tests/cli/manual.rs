@@ -1,6 +1,5 @@
 //! The manual and the messages name only commands, flags and pages that a user can find.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -82,124 +81,43 @@ fn commands_in(text: &str) -> Vec<Vec<String>> {
     calls.collect()
 }
 
-/// Returns the first hidden command or flag among these words.
-fn hidden_in<'a>(tree: &Command, words: &[&'a str]) -> Option<&'a str> {
+/// Returns the first of these words that should be a command or a flag, and is none.
+fn unknown_in<'a>(tree: &Command, words: &[&'a str]) -> Option<&'a str> {
     let mut command = tree;
-    let mut rest = words;
-    while let [name, more @ ..] = rest
-        && let Some(inner) = command.find_subcommand(name)
-    {
-        if inner.is_hide_set() {
-            return Some(name);
+    for word in words {
+        if let Some(flag) = word.strip_prefix("--") {
+            let long = flag.split('=').next();
+            let is_known = command.get_arguments().any(|it| it.get_long() == long);
+            if !is_known {
+                return Some(word);
+            }
+        } else if command.has_subcommands() {
+            // The rest can't be checked after a placeholder such as COMMAND, or an id for `help`.
+            if *word == "help" || !word.starts_with(|first: char| first.is_ascii_lowercase()) {
+                return None;
+            }
+            let inner = command.get_subcommands().find(|it| it.get_name() == *word);
+            let Some(inner) = inner else {
+                return Some(word);
+            };
+            command = inner;
         }
-        (command, rest) = (inner, more);
     }
-    rest.iter().copied().find(|word| {
-        let Some(long) = word.strip_prefix("--") else {
-            return false;
-        };
-        let long = long.split('=').next().unwrap();
-        command.get_arguments().any(|flag| {
-            (flag.get_long() == Some(long) && flag.is_hide_set())
-                || flag.get_all_aliases().unwrap_or_default().contains(&long)
-        })
-    })
+    None
 }
 
-/// Returns each hidden name in a text, with its surroundings.
-fn hidden_names(tree: &Command, text: &str) -> Vec<String> {
-    let mut found = hidden_in_calls(tree, text);
-    found.extend(hidden_in_backticks(tree, text));
-    found
-}
-
-/// Returns the flags that are hidden in some command, and that no command shows.
-fn hidden_flags(tree: &Command) -> BTreeSet<&str> {
-    let (mut hidden, mut shown) = (BTreeSet::new(), BTreeSet::new());
-    let mut open = vec![(tree, false)];
-    while let Some((command, is_hidden)) = open.pop() {
-        for flag in command.get_arguments() {
-            hidden.extend(flag.get_all_aliases().unwrap_or_default());
-            if is_hidden || flag.is_hide_set() {
-                hidden.extend(flag.get_long());
-            } else {
-                shown.extend(flag.get_long());
-            }
-        }
-        open.extend(
-            command
-                .get_subcommands()
-                .map(|inner| (inner, is_hidden || inner.is_hide_set())),
-        );
-    }
-    &hidden - &shown
-}
-
-/// Finds the names that stand in backticks without "etcdha", as in `cluster recover` or `--replace`.
-fn hidden_in_backticks(tree: &Command, text: &str) -> Vec<String> {
-    let flags = hidden_flags(tree);
-    let is_hidden = |span: &&str| {
-        let words: Vec<_> = span.split_whitespace().collect();
-        let names = words.iter().take(2);
-        match words[..] {
-            // This command of kubeadm has the name of a former one of etcdha.
-            [] | ["kubeadm", "config", ..] => false,
-            [first, ..] if first.starts_with("--") => {
-                flags.contains(first[2..].split('=').next().unwrap())
-            }
-            // The name of a hidden group alone, such as `kubeadm`, is an ordinary word.
-            _ => {
-                let mut path = names.scan(tree, |command, name| {
-                    *command = command.find_subcommand(name)?;
-                    Some(*command)
-                });
-                let is_command =
-                    path.any(|command| !command.is_hide_set() || !command.has_subcommands());
-                is_command && hidden_in(tree, &words).is_some()
-            }
-        }
-    };
-    let prose = text.split("```").step_by(2);
-    let spans = prose.flat_map(|part| part.split('`').skip(1).step_by(2));
-    spans
-        .filter(is_hidden)
-        .map(|span| format!("`{span}`"))
-        .collect()
-}
-
-/// Finds the hidden flags in messages, which name them without backticks.
-fn hidden_flags_in_messages(tree: &Command, code: &str) -> Vec<String> {
-    let flags = hidden_flags(tree);
-    // A flag that begins a string, or follows a word of another program's command, is no advice.
-    let flag =
-        Regex::new(r"(?:\b(?:with|without|or|and|add|pass|use|by|of) |[:;,] |\()--([a-z][a-z-]*)")
-            .unwrap();
-    let hidden = flag
-        .captures_iter(code)
-        .filter(|found| flags.contains(&found[1]));
-    hidden.map(|found| found[0].to_owned()).collect()
-}
-
-/// Finds the hidden names that follow "etcdha".
-fn hidden_in_calls(tree: &Command, text: &str) -> Vec<String> {
-    let call = Regex::new(r"\betcdha((?: +[^\s`|;&()\x22]+)+)").unwrap();
-    let calls = text
-        .match_indices("etcdha ")
-        .filter_map(|(start, _)| call.captures_at(text, start));
-    let hidden = calls.filter_map(|found| {
-        let words = found[1]
-            .split_whitespace()
-            .take_while(|word| *word != "etcdha");
-        let words: Vec<_> = words
-            .map(|word| word.trim_end_matches([',', '.', ':']))
-            .collect();
-        // This is a sentence about the cluster file.
-        if words.starts_with(&["cluster", "file"]) {
-            return None;
-        }
-        hidden_in(tree, &words).map(|name| format!("{name} in: {}", &found[0]))
+/// Returns each call of etcdha in a text that names a command or flag which does not exist.
+///
+/// A call follows a backtick or "fix:". Elsewhere, "etcdha" may be the subject of a sentence.
+fn unknown_calls(tree: &Command, text: &str) -> Vec<String> {
+    let call = Regex::new(r#"`etcdha\s([^`|;&]+)|fix: "?etcdha ([^`|;&",()\n]+)"#).unwrap();
+    let unknown = call.captures_iter(text).filter_map(|found| {
+        let (whole, [line]) = found.extract();
+        let words = line.split_whitespace();
+        let words = Vec::from_iter(words.map(|word| word.trim_end_matches(['.', ':'])));
+        unknown_in(tree, &words).map(|name| format!("{name} in: {whole}"))
     });
-    hidden.collect()
+    unknown.collect()
 }
 
 #[test]
@@ -233,37 +151,27 @@ fn every_command_in_the_manual_parses() {
 }
 
 #[test]
-fn hidden_names_are_found() {
+fn unknown_commands_and_flags_are_found() {
     let tree = built_tree();
     for text in [
         "fix: etcdha cluster recover",
-        "etcdha certs gen m1 --hosts.",
+        "fix: etcdha certs gen m1 --hosts.",
         "`etcdha etcd defrag --always`",
-        "then run `cluster recover`",
-        "`upgrade` restarts them",
-        "`certs gen\n--replace`",
-        "or `--out-dir=DIR`",
+        "`etcdha snapshot\nhashkv`",
     ] {
-        assert_eq!(hidden_names(&tree, text).len(), 1, "{text}");
+        assert_eq!(unknown_calls(&tree, text).len(), 1, "{text}");
     }
-    assert_eq!(
-        hidden_names(&tree, "etcdha recover, or etcdha certs gen --force"),
-        [""; 0]
-    );
-    let ordinary =
-        "`kubeadm`, `kubeadm config images pull`, `kubeadm upgrade`, `--force`, `etcd upgrade`";
-    assert_eq!(hidden_names(&tree, ordinary), [""; 0]);
-    let advice = "fix: run it with --replace, or with --force";
-    assert_eq!(hidden_flags_in_messages(&tree, advice), ["with --replace"]);
+    let ordinary = "etcdha writes it: `etcdha certs gen m1 --force`, or `etcdha COMMAND --yes`";
+    assert_eq!(unknown_calls(&tree, ordinary), [""; 0]);
 }
 
 #[test]
-fn no_page_names_a_hidden_command_or_flag() {
+fn no_page_names_an_unknown_command_or_flag() {
     let tree = built_tree();
     let mut wrong = Vec::new();
     for (page, text) in pages_about_today() {
         wrong.extend(
-            hidden_names(&tree, &text)
+            unknown_calls(&tree, &text)
                 .iter()
                 .map(|found| format!("{}: {found}", page.display())),
         );
@@ -300,18 +208,14 @@ fn product_code() -> Vec<(PathBuf, String)> {
 }
 
 #[test]
-fn no_message_names_a_hidden_command_or_flag_or_a_missing_page() {
+fn no_message_names_an_unknown_command_flag_or_page() {
     let tree = built_tree();
     let page = Regex::new(r"\bdocs/[a-z/-]+\.md").unwrap();
     let mut wrong = Vec::new();
     for (file, code) in product_code() {
         let pages = page.find_iter(&code).map(|found| found.as_str().to_owned());
         let missing = pages.filter(|page| !root().join(page).exists());
-        let flags = hidden_flags_in_messages(&tree, &code);
-        let found = hidden_names(&tree, &code)
-            .into_iter()
-            .chain(flags)
-            .chain(missing);
+        let found = unknown_calls(&tree, &code).into_iter().chain(missing);
         wrong.extend(found.map(|found| format!("{}: {found}", file.display())));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

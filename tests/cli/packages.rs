@@ -50,7 +50,7 @@ fn prepare(sandbox: &Sandbox, code: i32, source: &str, expected: &str) {
 }
 
 fn pack(sandbox: &Sandbox) -> Vec<u8> {
-    expect(0, sandbox.run("bundle packages --from-dir d"));
+    expect(0, sandbox.run("node packages --from-dir d"));
     fs::read(sandbox.path().join(ARCHIVE)).unwrap()
 }
 
@@ -67,7 +67,7 @@ fn apply_refuses_a_host_of_which_only_the_files_are_here() {
 #[test]
 fn a_directory_gives_the_same_archive_each_time() {
     let sandbox = sandbox();
-    let shown = expect(0, sandbox.run("bundle packages --from-dir d --dry-run"));
+    let shown = expect(0, sandbox.run("node packages --from-dir d --dry-run"));
     insta::assert_snapshot!(shown.stdout, @r"
     Kubernetes v1.34.3 for amd64
 
@@ -80,17 +80,14 @@ fn a_directory_gives_the_same_archive_each_time() {
     would write  kubernetes-v1.34.3-amd64.tar.gz
     ");
     let first = pack(&sandbox);
-    let again = expect(3, sandbox.run("bundle packages --from-dir d"));
+    let again = expect(3, sandbox.run("node packages --from-dir d"));
     assert!(again.stderr.contains("[file-exists]"), "{}", again.stderr);
 
     shell(
         &sandbox,
         &format!("mkdir x && tar xf {ARCHIVE} -C x && tar czf again -C x ."),
     );
-    let made = expect(
-        0,
-        sandbox.run("bundle packages --from-dir x second -o json"),
-    );
+    let made = expect(0, sandbox.run("node packages --from-dir x second -o json"));
     assert!(fs::read(sandbox.path().join("second")).unwrap() == first);
     let made: serde_json::Value = serde_json::from_str(&made.stdout).unwrap();
     assert_eq!(made["files"][1]["mode"], "0755");

@@ -1,8 +1,7 @@
-//! The flags and stored files of earlier releases still work in this one.
+//! The stored files of earlier releases still work in this one.
 //!
 //! `tests/released` has one folder per release, named after its commit. Never change its contents.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -17,7 +16,7 @@ use etcdha_steps::key_rotation::{RotationRecord, RotationStage};
 use etcdha_steps::{PublishFrontend, RecordSettings};
 use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_workflow::frontend::local;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::harness::{Sandbox, expect};
 
@@ -79,7 +78,7 @@ fn assert_cluster_file_loads(sandbox: &Sandbox) {
     let shown = expect(0, sandbox.run("config show -o json"));
     let shown: Value = serde_json::from_str(&shown.stdout).unwrap();
     assert_kept(&old, &shown, "etcdha.yaml");
-    expect(0, sandbox.run("config check"));
+    expect(0, sandbox.run("lint"));
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -99,42 +98,6 @@ pub(crate) fn with_release(name: &str) -> Sandbox {
     let sandbox = Sandbox::with_state();
     copy(&released(name), sandbox.path());
     sandbox
-}
-
-/// Returns true if the command accepts this flag, including hidden flags and aliases.
-fn accepts(command: &clap::Command, flag: &str) -> bool {
-    command.get_arguments().any(|arg| {
-        let longs = arg.get_long().into_iter();
-        let mut longs = longs.chain(arg.get_all_aliases().unwrap_or_default());
-        let shorts = arg.get_short().into_iter();
-        let mut shorts = shorts.chain(arg.get_all_short_aliases().unwrap_or_default());
-        match flag.strip_prefix("--") {
-            Some(name) => longs.any(|long| long == name),
-            None => shorts.any(|short| flag == format!("-{short}")),
-        }
-    })
-}
-
-#[test]
-fn every_flag_of_a_release_is_still_taken() {
-    let mut tree = tree();
-    tree.build();
-    for release in releases_with("flags.json") {
-        let known = fs::read(release.join("flags.json")).unwrap();
-        let known: BTreeMap<String, Vec<String>> = serde_json::from_slice(&known).unwrap();
-        assert!(known.len() > 50);
-        for (path, flags) in known {
-            let command = path.split_whitespace().try_fold(&tree, |command, name| {
-                command.get_subcommands().find(|child| {
-                    child.get_name() == name || child.get_all_aliases().any(|alias| alias == name)
-                })
-            });
-            let command = command.unwrap_or_else(|| panic!("etcdha {path} is gone"));
-            for flag in flags {
-                assert!(accepts(command, &flag), "etcdha {path} {flag} is gone");
-            }
-        }
-    }
 }
 
 /// Panics if anything in `old` is missing or different in `new`.
@@ -175,22 +138,115 @@ fn assert_kept(old: &Value, new: &Value, json_path: &str) {
     }
 }
 
-#[test]
-fn receipts_of_a_release_load_without_loss() {
+/// Returns the receipts of all releases, those of the operator and those on hosts.
+fn receipts() -> Vec<PathBuf> {
+    let mut paths = Vec::new();
     for release in releases() {
-        let mut paths = entries(&release.join("receipts"));
-        assert!(!paths.is_empty());
+        let own = entries(&release.join("receipts"));
+        assert!(!own.is_empty());
+        paths.extend(own);
         for host in entries(&release.join("hosts")) {
             paths.extend(entries(&host.join("var/lib/etcdha/receipts")));
         }
-        // A killed run has left a temporary file among its receipts.
-        paths.retain(|path| path.extension().is_some_and(|ending| ending == "json"));
-        for path in paths {
-            let old: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-            let opened = serde_json::to_value(load_receipt(&path).unwrap()).unwrap();
-            assert_kept(&old, &opened, &path.display().to_string());
+    }
+    // A killed run has left a temporary file among its receipts.
+    paths.retain(|path| path.extension().is_some_and(|ending| ending == "json"));
+    paths
+}
+
+/// Returns true if these words are a command of today, which its arguments may follow.
+fn is_command(words: &str) -> bool {
+    let tree = tree();
+    let mut command = &tree;
+    for word in words.split(' ') {
+        match command.find_subcommand(word) {
+            Some(inner) => command = inner,
+            None => break,
         }
     }
+    !command.has_subcommands()
+}
+
+/// The former names among the receipts, each with today's command and its operand.
+const RENAMED: [(&str, &str, Option<&str>); 5] = [
+    ("certs rotate-ca", "certs rotate", Some("etcd-ca")),
+    ("compact", "etcd compact", None),
+    ("defrag", "etcd defrag", None),
+    ("snapshot restore --cluster", "restore", None),
+    ("upgrade", "etcd upgrade", None),
+];
+
+fn with_todays_name(mut receipt: Value) -> Value {
+    let renamed = RENAMED.iter().find(|it| receipt["plan"]["command"] == it.0);
+    let Some((_, command, operand)) = renamed else {
+        return receipt;
+    };
+    let words = Vec::from_iter([*command].into_iter().chain(*operand));
+    receipt["plan"]["command"] = words.join(" ").into();
+    let request = &mut receipt["request"];
+    request["command"] = (*command).into();
+    if let Some(operand) = operand {
+        request["operands"] = json!([operand]);
+    }
+    // This flag was a part of the name.
+    request["options"]
+        .as_object_mut()
+        .unwrap()
+        .remove("cluster");
+    receipt
+}
+
+#[test]
+fn receipts_of_a_release_load_without_loss() {
+    for path in receipts() {
+        let name = path.display().to_string();
+        let old = with_todays_name(serde_json::from_slice(&fs::read(&path).unwrap()).unwrap());
+        let receipt = load_receipt(&path).unwrap();
+        assert!(path.ends_with(receipt.file_name()), "{name}");
+        let opened = serde_json::to_value(receipt).unwrap();
+        assert_kept(&old, &opened, &name);
+        assert_eq!(old["request"], opened["request"], "{name}");
+    }
+}
+
+/// Returns a sandbox whose only receipt is this one, and the path of the copy.
+fn with_receipt(path: &Path) -> (Sandbox, String) {
+    let sandbox = Sandbox::with_state();
+    let copy = format!("state/receipts/{}", path.file_name().unwrap().display());
+    sandbox.file(&copy, &fs::read_to_string(path).unwrap());
+    (sandbox, copy)
+}
+
+#[test]
+fn history_lists_every_receipt_of_a_release_under_a_command_of_today() {
+    for path in receipts() {
+        let (sandbox, copy) = with_receipt(&path);
+        let listed = expect(0, sandbox.run("history -o json")).stdout;
+        let listed: Value = serde_json::from_str(&listed).unwrap();
+        let change = &listed["changes"][0];
+        assert_eq!(change["receipt"], format!("[DIR]/{copy}"), "{listed}");
+        assert!(is_command(change["command"].as_str().unwrap()), "{listed}");
+    }
+}
+
+/// The hosts of the receipts are not here, so `undo` ends where it needs them.
+#[test]
+fn undo_understands_every_receipt_of_a_release() {
+    for path in receipts() {
+        let (sandbox, copy) = with_receipt(&path);
+        let run = sandbox.run(&format!("undo {copy} --dry-run"));
+        println!("{}", run.all());
+    }
+    panic!();
+}
+
+#[test]
+fn the_front_end_that_a_release_has_installed_still_starts() {
+    let file = "/etc/etcdha/frontend/frontend.yaml";
+    let line = tree().try_get_matches_from(["etcdha", "frontend", "care", "--config", file]);
+    let line = line.unwrap();
+    let frontend = line.subcommand_matches("frontend").unwrap();
+    assert_eq!(frontend.subcommand_name(), Some("run"));
 }
 
 #[test]
@@ -432,7 +488,7 @@ fn removal_marks_of_a_release_are_recognized() {
         copy(&host, &sandbox.path().join("host"));
         let manifest = include_str!("../data/manifests/etcd-kubeadm-1.20.yaml");
         sandbox.file("host/etc/kubernetes/manifests/etcd.yaml", manifest);
-        let run = sandbox.run("init --from-host --root host");
+        let run = sandbox.run("discover --root host");
         let said = "this host's etcd member was removed from its cluster";
         assert!(run.code != 0 && run.stderr.contains(said), "{}", run.all());
     }
@@ -447,19 +503,6 @@ fn the_status_of_a_snapshot_reads_as_a_release_printed_it() {
     let new: Value = serde_json::from_str(&expect(0, run).stdout).unwrap();
     let old = fs::read(release.join("output/snapshot-status.json")).unwrap();
     assert_kept(&serde_json::from_slice(&old).unwrap(), &new, "status");
-}
-
-#[test]
-fn a_renamed_flag_keeps_its_variable() {
-    let output = Sandbox::new()
-        .command()
-        .env("ETCDHA_CARE", "nowhere")
-        .args(["frontend", "status"])
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(2), "{said}");
-    assert!(said.contains("'nowhere' for '--controller"), "{said}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Sandbox, expect};
+use crate::harness::{ONLY_M1, Sandbox, expect};
 
 fn cluster(name: &str, address: &str) -> String {
     format!(
@@ -18,14 +18,19 @@ fn with_variable(sandbox: &Sandbox, (name, value): (&str, &str), line: &str) -> 
     output.unwrap().status.code()
 }
 
-/// Makes it look as if the latest run was killed before it wrote anything.
-fn interrupt(sandbox: &Sandbox, edit: impl FnOnce(&mut Value)) {
+/// Makes it look as if the latest run was killed.
+fn as_killed(sandbox: &Sandbox, edit: impl FnOnce(&mut Value)) {
     let name = sandbox.files_below("state/receipts").pop().unwrap();
     let path = format!("state/receipts/{name}");
     let mut receipt: Value = serde_json::from_str(&sandbox.read(&path)).unwrap();
     receipt.as_object_mut().unwrap().remove("result");
     edit(&mut receipt);
     sandbox.file(&path, &receipt.to_string());
+}
+
+/// Makes it look as if the latest run was killed before it wrote anything.
+fn interrupt(sandbox: &Sandbox, edit: impl FnOnce(&mut Value)) {
+    as_killed(sandbox, edit);
     std::fs::remove_dir_all(sandbox.path().join("pki-staging")).unwrap();
 }
 
@@ -67,6 +72,37 @@ fn a_cluster_file_that_a_variable_named_is_used_again() {
         "{refused}"
     );
     assert!(!sandbox.has("pki-prod"));
+}
+
+/// Earlier releases took `--member` with `certs renew`, in place of a cluster file.
+#[test]
+fn a_run_that_had_flags_in_place_of_a_cluster_file_is_resumed_and_undone() {
+    let sandbox = Sandbox::with_state();
+    sandbox.file(
+        "etcdha.yaml",
+        &format!("{ONLY_M1}pki: {{dir: pki-staging}}\n"),
+    );
+    let root = "--member-root m1=hosts/m1";
+    expect(0, sandbox.run(&format!("certs gen --on hosts {root}")));
+    expect(0, sandbox.run(&format!("certs renew --yes {root}")));
+    std::fs::remove_file(sandbox.path().join("etcdha.yaml")).unwrap();
+    let certificate = || sandbox.read("hosts/m1/etc/kubernetes/pki/etcd/server.crt");
+
+    as_killed(&sandbox, |receipt| {
+        for (flag, value) in [("member", "m1=10.0.0.11"), ("pki-dir", "pki-staging")] {
+            receipt["request"]["options"][flag] = json!([value]);
+            let arguments = receipt["arguments"].as_array_mut().unwrap();
+            arguments.push(format!("--{flag}={value}").into());
+        }
+    });
+    let before = certificate();
+    let said = expect(0, sandbox.run("resume --yes")).stderr;
+    assert!(said.contains("--member=m1=10.0.0.11"), "{said}");
+    assert_ne!(certificate(), before);
+
+    // The receipt of the resumed run has the flags too.
+    expect(0, sandbox.run("undo --yes"));
+    assert_eq!(certificate(), before);
 }
 
 #[test]

@@ -133,7 +133,7 @@ fn a_closed_pipe_ends_quietly_and_a_check_keeps_its_verdict() {
     for (line, code) in [
         ("completions zsh", 0),
         ("help version", 0),
-        ("manifest lint etcd.yaml", 5),
+        ("lint etcd.yaml", 5),
     ] {
         let args = line.split(' ');
         #[expect(
@@ -198,7 +198,7 @@ fn bash_completes_nodes_and_ids() {
 #[test]
 fn man_pages_are_written_for_every_command() {
     let sandbox = Sandbox::new();
-    let run = sandbox.run("man --dir man1");
+    let run = sandbox.run("man --out man1");
     assert_eq!((run.code, run.stdout.as_str()), (0, ""));
     assert!(sandbox.read("man1/etcdha.1").contains(".TH etcdha 1"));
     assert!(

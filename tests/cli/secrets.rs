@@ -17,7 +17,7 @@ fn a_secret_in_the_wrong_place_stays_out_of_the_error() {
     sandbox.file("ssh.yaml", text);
     for (variable, value, line, secret) in [
         ("ETCDHA_KEY", pem.as_str(), status, body),
-        ("ETCDHA_CONFIG", &pem, "config check", body),
+        ("ETCDHA_CONFIG", &pem, "lint", body),
         ("ETCDHA_RECIPIENT", age, save, "NOTAREALKEY"),
         (
             "ETCDHA_SSH_PASSWORD_FILE",

@@ -62,7 +62,7 @@ impl Fixture {
     /// Asserts that `verify` and `restore` report damage and that nothing is written.
     fn is_refused(&self, bytes: &[u8], what: &str) {
         self.write_snapshot(bytes);
-        for args in ["status", "hashkv", "inspect"] {
+        for args in ["status", "inspect"] {
             self.run(&format!("snapshot {args} s.db"), what);
         }
         let verify = self.run("snapshot verify s.db", what);
@@ -150,7 +150,7 @@ fn a_flip_with_a_matching_digest_never_crashes_or_hangs() {
         let mut bytes = whole.clone();
         bytes[offset] ^= 0x40;
         fixture.write_snapshot(&with_digest(bytes));
-        for args in ["status", "hashkv", "inspect", "verify"] {
+        for args in ["status", "inspect", "verify"] {
             fixture.run(&format!("snapshot {args} s.db"), what);
         }
         let restored = fixture.run("snapshot restore s.db --yes --data-dir etcd", what);

@@ -44,7 +44,7 @@ fn sandbox(script: &str) -> Sandbox {
 
 fn drill(sandbox: &Sandbox, more: &str) -> Run {
     sandbox.run(&format!(
-        "snapshot drill b --etcd ./etcd --scratch scratch {more}"
+        "snapshot drill b --etcd-binary ./etcd --scratch scratch {more}"
     ))
 }
 
@@ -58,14 +58,14 @@ fn what_is_missing_is_named_with_a_way_to_get_it() {
     let run = expect(3, sandbox.run("snapshot drill b --scratch scratch"));
     assert!(run.stderr.contains("[etcd-missing]"), "{}", run.stderr);
     assert!(run.stderr.contains("etcd-server"), "{}", run.stderr);
-    let run = expect(3, sandbox.run("snapshot drill b --etcd none"));
+    let run = expect(3, sandbox.run("snapshot drill b --etcd-binary none"));
     assert!(
         run.stderr.contains("[DIR]/none: no such file"),
         "{}",
         run.stderr
     );
     write_file(&sandbox, "other", b"#!/bin/sh\necho hello\nexit 7\n", 0o755);
-    let run = expect(3, sandbox.run("snapshot drill b --etcd other"));
+    let run = expect(3, sandbox.run("snapshot drill b --etcd-binary other"));
     assert!(run.stderr.contains("[not-etcd]"), "{}", run.stderr);
     assert!(
         run.stderr.contains("\"hello\" and ended with 7"),
@@ -73,17 +73,17 @@ fn what_is_missing_is_named_with_a_way_to_get_it() {
         run.stderr
     );
     write_file(&sandbox, "no-program", b"etcd", 0o644);
-    let run = expect(3, sandbox.run("snapshot drill b --etcd no-program"));
+    let run = expect(3, sandbox.run("snapshot drill b --etcd-binary no-program"));
     assert!(run.stderr.contains("Permission denied"), "{}", run.stderr);
     fs::create_dir(sandbox.path().join("empty")).unwrap();
-    let run = expect(3, sandbox.run("snapshot drill empty --etcd ./etcd"));
+    let run = expect(3, sandbox.run("snapshot drill empty --etcd-binary ./etcd"));
     assert!(run.stderr.contains("[no-snapshot]"), "{}", run.stderr);
     for (args, missing) in [
         (
-            "b --etcd ./etcd --scratch nowhere",
+            "b --etcd-binary ./etcd --scratch nowhere",
             "open directory nowhere",
         ),
-        ("none.db --etcd ./etcd", "[DIR]/none.db"),
+        ("none.db --etcd-binary ./etcd", "[DIR]/none.db"),
     ] {
         let run = expect(1, sandbox.run(&format!("snapshot drill {args}")));
         assert!(run.stderr.contains(missing), "{}", run.stderr);
@@ -98,8 +98,8 @@ fn invalid_arguments_are_usage_errors() {
     for (args, expected) in [
         ("--spot-key /a=value", "KEY=sha256:HEX"),
         ("--spot-key /a=sha256:12", "64 hex digits"),
-        ("--deadline 0", "a positive duration"),
-        ("--deadline soon", "not a valid duration"),
+        ("--wait 0", "a positive duration"),
+        ("--wait soon", "not a valid duration"),
     ] {
         let run = expect(2, drill(&sandbox, args));
         assert!(run.stderr.contains(expected), "{args}: {}", run.stderr);
@@ -210,14 +210,14 @@ fn is_gone(pid: u32) -> bool {
 }
 
 fn start(sandbox: &Sandbox) -> Child {
-    let args = "snapshot drill b --etcd ./etcd --scratch scratch";
+    let args = "snapshot drill b --etcd-binary ./etcd --scratch scratch";
     sandbox.start(&args.split(' ').collect::<Vec<_>>())
 }
 
 #[test]
 fn an_etcd_that_never_answers_is_ended_with_the_deadline() {
     let (sandbox, pid) = hanging_etcd();
-    let run = expect(1, drill(&sandbox, "--deadline 5s"));
+    let run = expect(1, drill(&sandbox, "--wait 5s"));
     assert!(run.stderr.contains("longer than 5s"), "{}", run.stderr);
     assert!(run.stderr.contains("--wait"), "{}", run.stderr);
     assert!(is_gone(pid_of(&pid)));
@@ -266,7 +266,7 @@ fn a_drill_that_is_killed_leaves_no_etcd_and_the_next_one_sweeps() {
         .stdin(Stdio::piped())
         .spawn()
         .unwrap();
-    let again = expect(1, drill(&sandbox, "--deadline 500ms"));
+    let again = expect(1, drill(&sandbox, "--wait 500ms"));
     assert!(
         again.stderr.contains("which a killed drill had left"),
         "{}",

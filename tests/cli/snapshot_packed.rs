@@ -49,7 +49,7 @@ fn mode(path: &Path, mode: u32) {
 fn every_reader_takes_what_others_have_packed_whatever_its_name() {
     let sandbox = packed();
     let plain = |command: &str| expect(0, sandbox.run(&format!("{command} plain.db"))).stdout;
-    let commands = ["snapshot status", "snapshot hashkv", "snapshot inspect"];
+    let commands = ["snapshot status", "snapshot inspect"];
     for command in commands {
         let expected = plain(command);
         for file in ["a", "b", "c", "d", "e", "f", "g", "h"] {

@@ -54,10 +54,6 @@ fn human_readable_output() {
         sandbox.run("snapshot status backup.db").all()
     );
     insta::assert_snapshot!(
-        "snapshot_hashkv",
-        sandbox.run("snapshot hashkv backup.db").all()
-    );
-    insta::assert_snapshot!(
         "snapshot_verify",
         sandbox.run("snapshot verify backup.db").all()
     );
@@ -68,20 +64,10 @@ fn human_readable_output() {
 }
 
 #[test]
-fn a_hash_at_a_revision_that_is_not_there_says_which_are() {
+fn verify_shows_the_hash_of_the_keys() {
     let sandbox = sandbox(AUTH_3_5, |_| ());
-    let compacted = expect(1, sandbox.run("snapshot hashkv backup.db --rev 3"));
-    assert!(
-        compacted.stderr.contains("history begins at 49"),
-        "{}",
-        compacted.stderr
-    );
-    let future = expect(1, sandbox.run("snapshot hashkv backup.db --rev 51"));
-    assert!(future.stderr.contains("ends at 50"), "{}", future.stderr);
-    let found = json(&expect(
-        0,
-        sandbox.run("snapshot hashkv backup.db --rev 50 -o json"),
-    ));
+    let verified = json(&expect(0, sandbox.run("snapshot verify backup.db -o json")));
+    let found = &verified["hashKv"];
     assert_eq!(found["hash"], 793_991_921);
     assert_eq!(found["compactRevision"], 49);
 }
@@ -95,7 +81,7 @@ fn a_damaged_file_ends_with_5_whatever_is_asked() {
     let changes: [&Damage; 4] = [&half, &empty, &text, &no_metas];
     for change in changes {
         let sandbox = sandbox(AUTH_3_5, change);
-        for command in ["status", "hashkv", "inspect", "verify"] {
+        for command in ["status", "inspect", "verify"] {
             let run = expect(5, sandbox.run(&format!("snapshot {command} backup.db")));
             assert!(run.all().contains("backup.db"), "{}", run.all());
         }

@@ -13,7 +13,7 @@ const JOB: &str = "snapshot schedule install /srv/etcd --to s3://etcd-backups/pr
 fn units_are_written_once_and_systemd_takes_them() {
     let sandbox = Sandbox::with_state();
     sandbox.file("units/keep", "");
-    let install = format!("{JOB} --as systemd --dir units --binary /bin/true");
+    let install = format!("{JOB} --as systemd --out units --binary /bin/true");
     expect(0, sandbox.run(&format!("{install} --dry-run")));
     assert_eq!(sandbox.files_below("units"), ["keep"]);
     expect(0, sandbox.run(&format!("{install} --yes")));
@@ -65,11 +65,11 @@ fn units_are_written_once_and_systemd_takes_them() {
 #[test]
 fn pods_are_printed_and_hold_no_secret() {
     let sandbox = Sandbox::with_state();
-    let cron = format!("{JOB} --as cronjob --image registry/etcdha --secret etcdha-s3 --print");
+    let cron = format!("{JOB} --as cronjob --image registry/etcdha --secret etcdha-s3 --out -");
     let shown = expect(0, sandbox.run(&cron)).stdout;
     assert!(shown.contains("schedule: 30 2-23/6 * * *"), "{shown}");
     assert!(shown.contains("secretRef"), "{shown}");
-    let pod = format!("{JOB} --as static-pod --image registry/etcdha --print");
+    let pod = format!("{JOB} --as static-pod --image registry/etcdha --out -");
     let result = expect(2, sandbox.run(&pod));
     assert!(
         result.stderr.contains("--s3-credentials FILE"),
@@ -78,11 +78,11 @@ fn pods_are_printed_and_hold_no_secret() {
     );
     sandbox.file("pods/keep", "");
     let pod = pod.replace(
-        "--print",
-        "--dir pods --yes --s3-credentials /etc/etcdha/s3",
+        "--out -",
+        "--out pods --yes --s3-credentials /etc/etcdha/s3",
     );
     expect(0, sandbox.run(&pod));
-    expect(0, sandbox.run("manifest lint pods/etcdha-snapshot.yaml"));
+    expect(0, sandbox.run("lint pods/etcdha-snapshot.yaml"));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn unsupported_intervals_and_inline_secrets_are_refused() {
         let job = JOB.replace(" --every 6h --at 02:30", "");
         let result = expect(
             2,
-            sandbox.run(&format!("{job} --as systemd --print {more}")),
+            sandbox.run(&format!("{job} --as systemd --out - {more}")),
         );
         assert!(!result.stderr.contains("hush"), "{}", result.stderr);
         assert!(
@@ -107,7 +107,7 @@ fn unsupported_intervals_and_inline_secrets_are_refused() {
             result.stderr
         );
     }
-    let result = expect(2, sandbox.run(&format!("{JOB} --as cronjob --print")));
+    let result = expect(2, sandbox.run(&format!("{JOB} --as cronjob --out -")));
     assert!(result.stderr.contains("--image"), "{}", result.stderr);
 }
 
@@ -115,7 +115,7 @@ fn unsupported_intervals_and_inline_secrets_are_refused() {
 fn a_job_may_write_where_it_has_to() {
     let sandbox = Sandbox::with_state();
     let install = |kind: &str, scratch: &str| {
-        let job = "snapshot schedule install /srv/etcd --image registry/etcdha --print";
+        let job = "snapshot schedule install /srv/etcd --image registry/etcdha --out -";
         expect(
             0,
             sandbox.run(&format!("{job} --as {kind} --scratch {scratch}")),
@@ -147,7 +147,7 @@ fn a_job_may_write_where_it_has_to() {
 #[test]
 fn a_pod_finds_the_program_and_the_state_directory_of_its_host() {
     let sandbox = Sandbox::with_state();
-    let job = "snapshot schedule install /srv/etcd --image localhost/etcdha --print";
+    let job = "snapshot schedule install /srv/etcd --image localhost/etcdha --out -";
     for kind in ["cronjob", "static-pod"] {
         let pod = expect(0, sandbox.run(&format!("{job} --as {kind}"))).stdout;
         for part in [
@@ -180,14 +180,14 @@ fn members() -> Sandbox {
     for name in ["m1", "m2"] {
         sandbox.file(&format!("{name}/etc/systemd/system/keep"), "");
     }
-    expect(0, sandbox.run("certs gen m1 --hosts --yes"));
+    expect(0, sandbox.run("certs gen m1 --on hosts --yes"));
     sandbox
 }
 
 #[test]
 fn a_member_s_job_gets_all_it_needs_or_nothing_is_written() {
     let sandbox = members();
-    let install = "snapshot schedule install --as systemd s3://etcd-backups/prod --unencrypted --nodes m1,m2 --yes";
+    let install = "snapshot schedule install --as systemd s3://etcd-backups/prod --unencrypted --node m1,m2 --yes";
     let refused = |line: &str, missing: &str| {
         let said = expect(3, sandbox.run(line)).stderr;
         assert!(
@@ -211,7 +211,7 @@ fn a_member_s_job_gets_all_it_needs_or_nothing_is_written() {
     let install = format!("{install} --environment-file s3.env");
     refused(&install, "m2 has no");
 
-    expect(0, sandbox.run("certs gen m2 --hosts --yes"));
+    expect(0, sandbox.run("certs gen m2 --on hosts --yes"));
     let done = expect(0, sandbox.run(&format!("{install} -o json")));
     assert!(!done.all().contains("hush"), "{}", done.all());
     let service = sandbox.read("m2/etc/systemd/system/etcdha-snapshot.service");

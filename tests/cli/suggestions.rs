@@ -65,8 +65,8 @@ fn a_typo_leads_neither_to_a_destructive_command_nor_to_a_hidden_one() {
 fn flags_and_lists_are_taken_as_they_are_typed() {
     let sandbox = Sandbox::new();
     sandbox.file("prod.yaml", FILE);
-    expect(0, sandbox.run("config check prod.yaml"));
-    expect(0, sandbox.run("config check -f prod.yaml"));
+    expect(0, sandbox.run("lint prod.yaml"));
+    expect(0, sandbox.run("lint -f prod.yaml"));
     let shown = expect(0, sandbox.run("config show -f prod.yaml -w json"));
     assert!(shown.stdout.starts_with('{'), "{}", shown.stdout);
     expect(

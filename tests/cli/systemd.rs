@@ -48,7 +48,7 @@ fn systemd_has_no_complaint_about_a_unit() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", EXTERNAL);
     for member in ["e1", "e2"] {
-        let args = format!("manifest systemd {member} --out-dir {member}");
+        let args = format!("render systemd {member} --out {member}");
         expect(0, sandbox.run(&args));
         let unit = format!("{member}/etcd-prod.service");
         assert_eq!(complaints(&sandbox, &unit), "", "{}", sandbox.read(&unit));
@@ -78,7 +78,7 @@ members:
     sandbox.file("etcdha.yaml", cluster);
     let ca = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/pki/cfssl-ca.pem");
     let args = format!(
-        "frontend write unit --node w1 --ca {ca} --binary /bin/true --dir out --state-dir state --yes"
+        "render frontend systemd --node w1 --ca {ca} --binary /bin/true --out out --state-dir state --yes"
     );
     expect(0, sandbox.run(&args));
     let unit = "out/etcdha-frontend.service";
@@ -89,7 +89,7 @@ members:
 fn flags_override_the_file_and_invalid_paths_are_errors() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", EXTERNAL);
-    let args = "manifest systemd e1 --run-as root --etcd-binary /opt/etcd";
+    let args = "render systemd e1 --run-as root --etcd-binary /opt/etcd";
     let run = expect(0, sandbox.run(args));
     assert!(
         run.stdout
@@ -100,5 +100,5 @@ fn flags_override_the_file_and_invalid_paths_are_errors() {
         .replace("etcd-prod.service", "etcd-prod.timer")
         .replace("binary: /bin/true", "binary: bin/true");
     sandbox.file("etcdha.yaml", &text);
-    insta::assert_snapshot!(sandbox.run("config check").all());
+    insta::assert_snapshot!(sandbox.run("lint").all());
 }

@@ -72,14 +72,17 @@ fn another_clusters_receipt_is_skipped_and_refused() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(GEN));
     let before = sandbox.files_below("pki");
-    let other = expect(0, sandbox.run("undo --yes --member m1=10.9.0.11"));
+    let ours = CLUSTER.replace("prod", "kubernetes");
+    sandbox.file("etcdha.yaml", &ours.replace("10.0.0.11", "10.9.0.11"));
+    let other = expect(0, sandbox.run("undo --yes"));
     assert!(other.stderr.contains("Nothing to do"), "{}", other.stderr);
     let receipt = receipts(&sandbox).remove(0);
-    let named = sandbox.run(&format!("undo --yes --member m1=10.9.0.11 {receipt}"));
+    let named = sandbox.run(&format!("undo --yes {receipt}"));
     let named = expect(3, named);
     assert!(named.stderr.contains("[other-cluster]"), "{}", named.stderr);
     assert_eq!(sandbox.files_below("pki"), before);
-    expect(0, sandbox.run("undo --yes --member m1=10.0.0.11"));
+    sandbox.file("etcdha.yaml", &ours);
+    expect(0, sandbox.run("undo --yes"));
     assert_ne!(sandbox.files_below("pki"), before);
 }
 
@@ -110,7 +113,7 @@ fn another_clusters_command_is_not_resumed() {
     assert!(lookalike.contains("[other-cluster]"), "{lookalike}");
     let ours = cluster(0, "kubernetes", "10.0.0.11");
     assert!(
-        ours.stderr.contains("certs gen --dry-run --member=m1="),
+        ours.stderr.contains(" --member=m1=10.0.0.11"),
         "{}",
         ours.stderr
     );
@@ -157,7 +160,7 @@ fn a_plan_is_not_applied_after_a_concurrent_change() {
     assert_eq!(code, Some(3), "{text}");
     assert!(text.contains("[changed-meanwhile]"), "{text}");
     assert!(!sandbox.has("other"));
-    let undo = "undo --yes --member m1=10.0.0.11 --config pipe";
+    let undo = "undo --yes --config pipe";
     let (code, text) = run_blocked(&sandbox, undo, file, || {
         expect(0, sandbox.run(&format!("{GEN} --pki-dir second")));
     });
@@ -306,29 +309,27 @@ fn a_cluster_file_is_needed_only_where_the_receipt_says_so() {
     let again = expect(0, sandbox.run("undo --yes"));
     assert!(again.stderr.contains("Nothing to do"), "{}", again.stderr);
 
-    // Hosts that were named by flags need those flags again, but no file.
-    let sandbox = Sandbox::with_state();
-    let flags = "--member m1=10.0.0.11 --member-root m1=hosts/m1";
-    expect(0, sandbox.run(&format!("certs gen --hosts {flags}")));
-    let made = sandbox.files_below("hosts");
+    // Hosts that were named by flags are in the receipt, so they need no file.
     for file in [None, Some(BROKEN)] {
+        let sandbox = Sandbox::with_state();
+        expect(
+            0,
+            sandbox.run(&format!("{GEN} --on hosts --member-root m1=hosts/m1")),
+        );
+        let made = sandbox.files_below("hosts");
         if let Some(text) = file {
             sandbox.file("etcdha.yaml", text);
         }
-        let run = expect(2, sandbox.run("undo --yes"));
-        let fix = format!("fix: name them again: etcdha undo {flags}\n");
-        assert!(run.stderr.contains(&fix), "{}", run.stderr);
+        expect(0, sandbox.run("undo --yes"));
+        assert_ne!(sandbox.files_below("hosts"), made);
     }
-    assert_eq!(sandbox.files_below("hosts"), made);
-    expect(0, sandbox.run(&format!("undo --yes {flags}")));
-    assert_ne!(sandbox.files_below("hosts"), made);
 
     // Hosts that were named by the cluster file need that file.
     let sandbox = Sandbox::with_state();
     let file = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {version: 3.5.16}\n\
                 members: [{name: m1, address: 10.0.0.11, root: hosts/m1}]\n";
     sandbox.file("etcdha.yaml", file);
-    expect(0, sandbox.run("certs gen --hosts"));
+    expect(0, sandbox.run("certs gen --on hosts"));
     let made = sandbox.files_below("hosts");
     sandbox.file("etcdha.yaml", BROKEN);
     let run = expect(2, sandbox.run("undo --yes"));

@@ -76,9 +76,11 @@ fn mistakes_change_nothing(m2: &Host, m3: &Host) {
 
 /// The host uses a name that the certificates of the next bundle lack.
 fn a_name_in_use_is_not_replaced(cluster: &Cluster, host: &Host) {
-    let bring = |flags: &[&str]| {
-        let renew = ["certs", "renew", "m3", "--on=operator", "--yes"];
-        cluster.run_expecting(0, &[&renew, flags].concat());
+    let declared = fs::read_to_string(cluster.dir.join("etcdha.yaml")).unwrap();
+    let bring = |file: &str| {
+        cluster.write_file(file);
+        cluster.run_expecting(0, &["certs", "renew", "m3", "--on=operator", "--yes"]);
+        cluster.write_file(&declared);
         cluster.run_expecting(0, &["bundle", "create", "m3"]);
         fs::copy(
             cluster.dir.join("bundles/prod-m3.tar.gz"),
@@ -87,7 +89,7 @@ fn a_name_in_use_is_not_replaced(cluster: &Cluster, host: &Host) {
         .unwrap();
     };
     let replace = format!("{APPLY} --force");
-    bring(&["--extra-name", "etcd.test"]);
+    bring(&declared.replace("pki:\n", "pki:\n  extraNames: [etcd.test]\n"));
     on(host, 0, &replace);
     let variables = host.path("/etc/etcd/etcd.env");
     fs::create_dir_all(variables.parent().unwrap()).unwrap();
@@ -96,7 +98,7 @@ fn a_name_in_use_is_not_replaced(cluster: &Cluster, host: &Host) {
         "ETCD_LISTEN_CLIENT_URLS=https://etcd.test:2379\n",
     )
     .unwrap();
-    bring(&[]);
+    bring(&declared);
     let text = on(host, 3, &replace);
     for words in ["[name-dropped]", "m3 uses etcd.test"] {
         assert!(text.contains(words), "{text}");

@@ -366,7 +366,7 @@ fn every_command_that_writes_a_members_files_leaves_them_readable_for_etcd() {
         (APPLY, ""),
         (&save, ""),
         ("certs gen e2 --on hosts --yes", delete),
-        ("certs gen --on hosts --replace --yes", ""),
+        ("certs gen --on hosts --force --yes", ""),
         ("certs renew --new-key --yes", ""),
         (
             "restore backups/ --identity backup.key --files-only --yes",
@@ -374,7 +374,7 @@ fn every_command_that_writes_a_members_files_leaves_them_readable_for_etcd() {
         ),
         ("member replace e2 --yes", &stop_and_delete),
         ("certs renew-ca --validity 20y --yes", ""),
-        ("certs rotate-ca --yes", ""),
+        ("certs rotate etcd-ca --yes", ""),
         (
             "restore backups/ --identity backup.key --at latest --replace-running --yes",
             "",

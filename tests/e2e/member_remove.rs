@@ -163,12 +163,16 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
         let unknown = cluster.run_expecting(2, &[&["member", "replace"], &names[..]].concat());
         assert!(unknown.stderr.contains("under members:"), "{unknown:?}");
     }
+    // A cluster file from before an upgrade.
+    let path = cluster.dir.join("etcdha.yaml");
+    let declared = fs::read_to_string(&path).unwrap();
+    let version = format!("version: {}", EtcdRelease::V3_5.version());
+    fs::write(&path, declared.replace(&version, "version: 3.4.23")).unwrap();
     for how in ["--dry-run", "--yes"] {
-        // As with a cluster file from before an upgrade.
-        let outdated = ["member", "replace", "m3", "--etcd-version=3.4.23", how];
-        let refused = cluster.run_expecting(3, &outdated);
+        let refused = cluster.run_expecting(3, &["member", "replace", "m3", how]);
         assert!(refused.stderr.contains("[version-mismatch]"), "{refused:?}");
     }
+    fs::write(&path, declared).unwrap();
     assert_eq!(cluster.roles().len(), 3, "a mistake removes no member");
     let foreign = m3.path("/var/lib/etcd/somebody's");
     fs::write(&foreign, "").unwrap();
@@ -224,30 +228,28 @@ fn a_host_that_is_down_is_left_for_later(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_grows_to_five_and_shrinks_by_its_least_useful_members() {
+async fn a_cluster_grows_to_five_and_shrinks_to_three() {
     let hosts = bed(["m1", "m2", "m3", "m4", "m5"]);
     let cluster = Cluster::on(hosts, EtcdRelease::V3_5).await.by_ssh();
     let writer = cluster.writer_on(cluster.all_endpoints()).await;
-    let refused = cluster.run_expecting(3, &["cluster", "grow", "--to", "7", "--yes"]);
-    assert!(refused.stderr.contains("[too-few-hosts]"), "{refused:?}");
-    cluster.run_expecting(0, &["cluster", "grow", "--to", "3", "--yes"]);
+    cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
-    cluster.run_expecting(0, &["cluster", "grow", "--to", "5", "--yes"]);
-    let again = cluster.run_expecting(0, &["cluster", "grow", "--to", "5", "--yes"]);
-    assert!(again.stderr.contains("Nothing to do"), "{again:?}");
+    let add = ["member", "add", "m4", "m5", "--yes"];
+    cluster.run_expecting(0, &add);
+    let again = cluster.run_expecting(0, &add);
+    assert!(again.stdout.contains("Nothing to do"), "{again:?}");
     let mistake = cluster.run_expecting(3, &["member", "replace", "m2", "--with=m5", "--yes"]);
     assert!(mistake.stderr.contains("[already-member]"), "{mistake:?}");
     assert_eq!(cluster.roles().len(), 5);
 
-    // A member that is down is removed before the last one in the file.
     cluster.host("m3").kill_all();
-    cluster.run_expecting(3, &["cluster", "shrink", "--to", "1", "--yes"]);
-    assert_eq!(cluster.roles().len(), 5, "refused before anybody leaves");
     let status = cluster.run_expecting(5, &["status"]).stdout;
     assert!(status.contains("etcdha member replace m3"), "{status}");
-    cluster.run_expecting(0, &["cluster", "shrink", "--to", "3", "--yes"]);
+    for name in ["m3", "m5"] {
+        cluster.run_expecting(0, &["member", "remove", name, "--yes"]);
+    }
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m4:voter"]);
-    let refused = cluster.run_expecting(3, &["cluster", "shrink", "--to", "1", "--yes"]);
+    let refused = cluster.run_expecting(3, &["member", "remove", "m4", "--yes"]);
     assert!(refused.stderr.contains("[quorum-at-risk]"), "{refused:?}");
     another_host_takes_over_a_name(&cluster);
     the_master_with_the_ca_is_replaced(&cluster);

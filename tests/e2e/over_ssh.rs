@@ -168,10 +168,6 @@ fn a_new_machine_needs_one_command(fixture: &Fixture) -> String {
     ] {
         assert!(text.contains(line), "{line:?} is missing:\n{text}");
     }
-    let read = fixture
-        .run(0, &["init", "--from-host", "m1", "--dry-run"])
-        .stdout;
-    assert!(read.contains("    ssh: m1\n"), "{read}");
     let checked = fixture
         .run(0, &["certs", "check", "m1:/etc/kubernetes/pki"])
         .stdout;

@@ -15,8 +15,7 @@ use crate::takeover::fixture::{Installed, etcdha};
 use crate::takeover::layouts::Layout;
 
 /// Each command, and the file with what it has printed in the release.
-const DOCUMENTS: [(&str, &str); 6] = [
-    ("alarm list", "alarm-list.json"),
+const DOCUMENTS: [(&str, &str); 5] = [
     ("certs check", "certs-check.json"),
     ("doctor", "doctor.json"),
     ("member list", "member-list.json"),

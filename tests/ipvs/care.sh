@@ -42,7 +42,7 @@ check 'care: IPv6, a killed server goes and comes back' six_out
 slim() { awk '/^(VmRSS|RssAnon)/ { print } /^RssAnon/ { found = $2 <= 8192 } END { exit !found }' "/proc/$care/status"; }
 measure 'care: with six servers it allocates at most 8 MB of memory' slim
 end_care
-front clean --vip $VIP6 --yes >/dev/null
+front remove --this-host --vip $VIP6 --yes >/dev/null
 
 # External changes to the table while the controller runs.
 front_file four $VIP "$FOUR"
@@ -151,7 +151,7 @@ moved() {
     within 8000 has '-A -t 169.254.247.2:6443 -s rr' && within 2000 lacks $VIP:6443 && ! the_route
     found=$?
     end_care
-    front clean --vip 169.254.247.2 --yes
+    front remove --this-host --vip 169.254.247.2 --yes
     care_on n1 /tmp/four.yaml
     within 8000 holds "$CARED" && end_care && return $found
 }
@@ -193,5 +193,5 @@ care_on m1 /tmp/four.yaml
 check 'care: a master reaches all of them, itself included' within 8000 tls_spread m1 $VIP:6443
 end_care
 on m1 etcdha frontend remove --this-host --vip $VIP --yes >/dev/null
-front clean --vip $VIP --yes >/dev/null
+front remove --this-host --vip $VIP --yes >/dev/null
 check 'care: what others own is as it was' holds "${FOREIGN:-}"

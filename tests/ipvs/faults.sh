@@ -77,4 +77,4 @@ cut_while_busy() { ends 'aborted|reset' m2 100ms 'cut m2' 'join m2'; }
 measure 'a connection to a server that was cut off does, too' at_best cut_while_busy
 quiet() { ends aborted m2 30s 'cut m2' 'join m2'; }
 measure 'and one that says nothing' at_best quiet
-front clean --vip $VIP --yes >/dev/null
+front remove --this-host --vip $VIP --yes >/dev/null

@@ -40,7 +40,7 @@ YAML
 check 'and so are they by others through the node' through
 tidy() {
     ip -n m2 route del blackhole 10.0.0.21/32
-    front clean --vip $VIP --yes && ip -n n1 addr del 10.1.0.21/24 dev eth0 && ip -n m2 addr del 10.1.0.12/24 dev eth0
+    front remove --this-host --vip $VIP --yes && ip -n n1 addr del 10.1.0.21/24 dev eth0 && ip -n m2 addr del 10.1.0.12/24 dev eth0
 }
-check 'clean takes all of it away' tidy
+check 'remove takes all of it away' tidy
 for master in m1 m2; do stop "$master" && rm "/tmp/$master.pid"; done

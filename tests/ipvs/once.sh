@@ -1,6 +1,6 @@
 # shellcheck shell=sh disable=SC1091,SC2086,SC2154,SC2034,SC2016
 # (lib.sh's variables contain no spaces, and single-quoted strings are evaluated later)
-# Tests that "frontend once", "status" and "clean" agree with ipvsadm. Sourced by suite.sh; here the
+# Tests that "frontend once", "status" and "remove --this-host" agree with ipvsadm. Sourced by suite.sh; here the
 # masters serve plain HTTP.
 
 for master in m1 m2 m3; do serve "$master"; done
@@ -186,14 +186,14 @@ many() {
     ip -n n1 route add 10.1.0.0/16 via 10.0.0.11
     fails_with 5 front once --config /tmp/many.yaml --timeout 100ms --yes >/dev/null &&
         [ "$(table | grep -c '^-a -t 169.254.250')" -eq 1000 ] &&
-        front clean --config /tmp/many.yaml --yes && lacks 169.254.250
+        front remove --this-host --config /tmp/many.yaml --yes && lacks 169.254.250
 }
 check '1,000 servers over 50 services come and go' many
 
 gone() {
-    front clean --vip $VIP --yes && front clean --vip $VIP6 --yes && holds "$FOREIGN" &&
+    front remove --this-host --vip $VIP --yes && front remove --this-host --vip $VIP6 --yes && holds "$FOREIGN" &&
         ip -n n1 route show table local >/tmp/routes && ! grep -F $VIP /tmp/routes
 }
-check 'clean leaves what others own, and nothing of ours' gone
-again() { front clean --vip $VIP --yes | grep -q 'Nothing was there'; }
-check 'clean again finds nothing' again
+check 'remove leaves what others own, and nothing of ours' gone
+again() { front remove --this-host --vip $VIP --yes | grep -q 'Nothing was there'; }
+check 'remove again finds nothing' again

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use etcdha_formats::datadir::bolt::{BoltError, Image, Trailer};
 use etcdha_formats::snapshot::inspect::{self, InspectOptions, Inspection};
 use etcdha_formats::snapshot::verify::{self, Verification, VerifyOptions};
-use etcdha_formats::snapshot::{self, HashKv, SnapshotError, Status};
+use etcdha_formats::snapshot::{self, SnapshotError, Status};
 use etcdha_model::SnapshotLocation;
 
 use super::source::Source;
@@ -57,18 +57,6 @@ pub enum SnapshotReadError {
 pub fn snapshot_status(source: &Source) -> Result<Status, SnapshotReadError> {
     let image = open(source)?;
     snapshot::status(&image).map_err(|error| read_error(&source.location, error))
-}
-
-/// The HashKV at a revision, or at the last one.
-///
-/// # Errors
-/// As [`snapshot_status`], and a revision that the file does not hold.
-pub fn snapshot_hash_kv(
-    source: &Source,
-    revision: Option<i64>,
-) -> Result<HashKv, SnapshotReadError> {
-    let image = open(source)?;
-    snapshot::hash_kv(&image, revision).map_err(|error| read_error(&source.location, error))
 }
 
 /// Verifies the file. Damage is part of the result, not an error.

@@ -65,7 +65,7 @@ pub fn load_receipt(path: impl Into<HostPath>) -> Result<Receipt, ReceiptError> 
         path: path.shown(),
         reason,
     };
-    let receipt: Receipt =
+    let mut receipt: Receipt =
         serde_json::from_slice(&bytes).map_err(|error| fail(error.to_string()))?;
     if receipt.kind != "Receipt" || receipt.api_version != "etcdha.dev/v1" {
         return Err(fail(format!(
@@ -76,5 +76,6 @@ pub fn load_receipt(path: impl Into<HostPath>) -> Result<Receipt, ReceiptError> 
     if receipt.steps.len() != receipt.plan.steps.len() {
         return Err(fail("its records do not match its steps".into()));
     }
+    receipt.rename_former_command();
     Ok(receipt)
 }

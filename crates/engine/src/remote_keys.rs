@@ -73,6 +73,13 @@ impl RemoteKeyOps for KeyHolder {
 }
 
 fn call(host: &RemoteHost, request: &KeyRequest) -> Result<RemoteKey, String> {
+    // The request may have a passphrase, so only its kind is logged.
+    let what = match request {
+        KeyRequest::Generate(_) => "make",
+        KeyRequest::Decrypt(..) => "decrypt",
+        KeyRequest::Encrypt(..) => "encrypt",
+    };
+    tracing::info!("{}: {what} a key", host.name());
     let response = host.run_job(JOB, encode(request), &[], &mut |_| true);
     let (response, _) = response.map_err(|error| match error {
         RpcError::Failed(why) => decode(&why).unwrap_or(why),

@@ -51,6 +51,7 @@ pub async fn dial(hosts: &Hosts, host: &Host, port: u16) -> io::Result<Stream> {
 async fn connect(hosts: &Hosts, host: &Host, port: u16, reading: Reading) -> io::Result<Stream> {
     let routes = hosts.routes_to(host, port);
     for proxy in routes.proxies {
+        tracing::info!("{}: connect to {host} port {port}", proxy.name());
         let server = host.bare();
         let dialing = tokio::task::spawn_blocking(move || proxy.dial(&server, port));
         match timeout(PROXY_TIMEOUT, dialing).await {

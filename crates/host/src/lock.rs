@@ -116,7 +116,6 @@ impl RunLock {
 
 /// Describes this run for the lock file: command, user, machine and start time.
 pub fn holder(command: &str) -> String {
-    let command = etcdha_model::current_name(command);
     let names = ["SUDO_USER", "USER", "LOGNAME"];
     let mut names = names.iter().filter_map(|name| std::env::var(name).ok());
     let user = names.find(|name| !name.is_empty());

@@ -87,6 +87,15 @@ impl Fix {
         self
     }
 
+    /// Lets its command go on although writes pause meanwhile.
+    #[must_use]
+    pub fn with_quorum_risk(mut self) -> Self {
+        if let Some(command) = &mut self.command {
+            command.allow_quorum_risk = true;
+        }
+        self
+    }
+
     /// Returns the text of other advice that becomes a part of this, and records its commands.
     pub fn quote(&mut self, part: impl Into<Self>) -> String {
         let part = part.into();

@@ -4,7 +4,6 @@
 
 mod as_text;
 mod cadence;
-mod command_names;
 mod compression;
 mod counted;
 mod drains;
@@ -46,7 +45,6 @@ pub mod yaml;
 
 use as_text::{serde_as_text, serialize_as_text};
 pub use cadence::{Cadence, CadenceError};
-pub use command_names::{current_name, stored_name};
 pub use compression::{Compression, CompressionError};
 pub use counted::{counted, some_of};
 pub use drains::{Drains, DrainsError, without_drained};

@@ -206,7 +206,6 @@ refusal_ids! {
     TemplateUnusable "template-unusable",
     TlsFileUnsupported "tls-file-unsupported",
     TokenRejected "token-rejected",
-    TooFewHosts "too-few-hosts",
     TooManyProxyNodes "too-many-proxy-nodes",
     TopologyDiffers "topology-differs",
     TwoClusters "two-clusters",

@@ -8,6 +8,7 @@
 mod actions;
 mod apiserver;
 pub mod certificate_file;
+pub mod former_names;
 pub mod key_rotation;
 mod plan;
 mod receipt;
@@ -22,6 +23,7 @@ pub use plan::{
 };
 pub use receipt::{
     ClusterRecord, MemberRecord, Options, Receipt, Request, RunResult, StepRecord, StepState,
+    as_flags,
 };
 pub use target::Target;
 pub use transient::Transient;

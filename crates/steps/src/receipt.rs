@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use etcdha_model::{ClusterSpec, NodeName, current_name, stored_name};
+use etcdha_model::{ClusterSpec, NodeName};
 use jiff::fmt::strtime;
 use jiff::tz::Offset;
 use jiff::{SignedDuration, Timestamp};
@@ -33,6 +33,9 @@ pub struct Receipt {
     /// The time in its name, if `started_at` would have sorted it before an earlier run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordered_at: Option<Timestamp>,
+    /// The name of its file, if that has a former name of its command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_as: Option<String>,
     /// What was asked for; absent in receipts of 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<Request>,
@@ -76,6 +79,16 @@ pub struct Receipt {
 /// The values of a command's options by long name. A switch has none.
 pub type Options = BTreeMap<String, Vec<String>>;
 
+/// Returns options as the words of a command line.
+pub fn as_flags(options: &Options) -> Vec<String> {
+    let mut flags = Vec::new();
+    for (long, values) in options {
+        flags.extend(values.is_empty().then(|| format!("--{long}")));
+        flags.extend(values.iter().map(|value| format!("--{long}={value}")));
+    }
+    flags
+}
+
 /// What a run was asked to do, independent of how it was spelled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
@@ -92,36 +105,16 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns this request under the name that receipts have for its command.
-    #[must_use]
-    pub fn with_stored_name(mut self) -> Self {
-        let stored = stored_name(&self.command).to_owned();
-        let (command, flag) = stored.split_once(" --").unwrap_or((&stored, ""));
-        if !flag.is_empty() {
-            let options = self.options.get_or_insert_default();
-            options.insert(flag.to_owned(), Vec::new());
+    /// Returns the arguments that express this request.
+    pub fn arguments(&self) -> Vec<String> {
+        let flags = self.options.as_ref().map(as_flags).unwrap_or_default();
+        let command = self.command.split(' ').map(str::to_owned).collect();
+        let operands = self.operands.clone();
+        if operands.iter().any(|operand| operand.starts_with('-')) {
+            [command, flags, vec!["--".to_owned()], operands].concat()
+        } else {
+            [command, operands, flags].concat()
         }
-        command.clone_into(&mut self.command);
-        self
-    }
-
-    /// Returns this request as a user types it today.
-    #[must_use]
-    pub fn with_current_name(mut self) -> Self {
-        let options = self.options.iter().flatten();
-        let renamed_with_flag = options.map(|(flag, _)| flag).find_map(|flag| {
-            let former = format!("{} --{flag}", self.command);
-            let current = current_name(&former);
-            (current != former).then(|| (flag.clone(), current.to_owned()))
-        });
-        match renamed_with_flag {
-            Some((flag, current)) => {
-                self.options.get_or_insert_default().remove(&flag);
-                self.command = current;
-            }
-            None => self.command = current_name(&self.command).to_owned(),
-        }
-        self
     }
 
     /// True if the command was given this flag.
@@ -236,6 +229,7 @@ impl Receipt {
             etcdha: env!("CARGO_PKG_VERSION").into(),
             started_at: now,
             ordered_at: None,
+            stored_as: None,
             arguments,
             includes_variables: true,
             directory,
@@ -273,6 +267,10 @@ impl Receipt {
 
     /// The file name: sorts in the order of the runs, and says what was done.
     pub fn file_name(&self) -> String {
+        // Receipts also come from hosts, so the stored name must not lead out of a directory.
+        if let Some(name) = self.stored_as.as_ref().filter(|name| !name.contains('/')) {
+            return name.clone();
+        }
         let time = self.logical_time().strftime(TIME_IN_NAME);
         let words = self.plan.command.split_whitespace();
         let words: Vec<_> = words.map(|word| word.trim_start_matches('-')).collect();
@@ -309,14 +307,6 @@ impl Receipt {
         self.request
             .as_ref()
             .map_or(&self.plan.command, |request| &request.command)
-    }
-
-    /// The same command under its current name, for messages.
-    pub fn command_to_type(&self) -> String {
-        match self.request.clone() {
-            Some(request) => request.with_current_name().command,
-            None => current_name(&self.plan.command).to_owned(),
-        }
     }
 
     /// The indices of the steps in the same phase as this one.

@@ -2,7 +2,6 @@
 
 pub(super) mod repoint;
 mod roll;
-pub(super) mod rollback;
 pub(super) mod status;
 
 pub(in crate::cli) use repoint::EtcdFileArgs;

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
+use etcdha_model::request::RepointRequest;
 use etcdha_model::{ClientUrl, ClusterSpec};
 use etcdha_planner::request::{EtcdTlsFiles, ServerSelection};
 
 use super::roll::{RollArgs, roll};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -43,6 +45,24 @@ pub(in crate::cli) struct RepointArgs {
 
     #[command(flatten)]
     roll: RollArgs,
+}
+
+impl RepointArgs {
+    pub(in crate::cli) fn for_repair(
+        request: &RepointRequest,
+        call: &RepairCall<'_>,
+    ) -> Result<Self, CliError> {
+        // Each of these two is the default of its topology.
+        let is_default = matches!(
+            request.selection,
+            ServerSelection::LocalFirst | ServerSelection::All
+        );
+        Ok(Self {
+            servers: (!is_default).then(|| Servers(request.selection.clone())),
+            files: call.defaults()?,
+            roll: RollArgs::for_repair(&request.names, call),
+        })
+    }
 }
 
 /// The files that apiservers are to use with etcd.

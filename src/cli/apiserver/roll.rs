@@ -21,7 +21,7 @@ use serde::Serialize;
 
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs, checking};
-use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::change_request;
@@ -59,8 +59,20 @@ pub(super) struct RollArgs {
     state: StateArgs,
     #[command(flatten)]
     etcd: EtcdArgs,
-    #[command(flatten)]
-    cluster: ClusterArgs,
+}
+
+impl RollArgs {
+    pub(super) fn for_repair(names: &[NodeName], call: &RepairCall<'_>) -> Self {
+        Self {
+            names: names.to_vec(),
+            wait: call.wait(),
+            migrate: false,
+            kubeconfig: call.shared.kubernetes.kubeconfig.clone(),
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+            etcd: call.shared.etcd.clone(),
+        }
+    }
 }
 
 pub(in crate::cli) fn parse_wait(text: &str) -> Result<Duration, String> {
@@ -153,7 +165,7 @@ pub(super) fn roll(
     session: &Session,
     output: &Output,
 ) -> Outcome {
-    let spec = cluster_source::load(session, &args.cluster)?;
+    let spec = cluster_source::load(session)?;
     session.run.fetch_receipts().map_err(receipt_error)?;
     let target = target(&spec);
     let access = access(args, &spec, &target)?;
@@ -269,7 +281,11 @@ fn report(
     applied: Option<&Applied>,
 ) -> RollReport {
     RollReport {
-        command: request.selection.command(),
+        // The schema of the document names these two values.
+        command: match request.selection {
+            ServerSelection::Previous => "apiserver rollback",
+            _ => "apiserver repoint",
+        },
         name: request.spec.name.clone(),
         rows: rows(observed, plan, applied),
         receipt: applied.map(|applied| applied.receipt_path.display().to_string()),

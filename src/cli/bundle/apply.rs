@@ -31,12 +31,7 @@ pub(super) struct ApplyArgs {
     source: SourceArgs,
 
     /// Replace files and certificates that differ from the bundle's; copies are kept
-    #[arg(
-        long = "force",
-        alias = "replace",
-        env = "ETCDHA_REPLACE",
-        help_heading = "Behaviour"
-    )]
+    #[arg(long = "force", help_heading = "Behaviour")]
     replace: bool,
 
     #[command(flatten)]

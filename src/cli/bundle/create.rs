@@ -64,8 +64,6 @@ pub(super) struct CreateArgs {
     /// Directory for the bundles
     #[arg(
         long = "out",
-        alias = "dir",
-        env = "ETCDHA_DIR",
         value_name = "DIR",
         default_value = "bundles",
         help_heading = "Output"

@@ -7,7 +7,6 @@ mod inspect;
 use clap::{Args, Subcommand};
 
 use super::error::Outcome;
-use super::node::packages;
 use super::output::Output;
 use super::session::Session;
 
@@ -23,9 +22,6 @@ enum BundleCommand {
     Create(create::CreateArgs),
     Inspect(inspect::InspectArgs),
     Apply(apply::ApplyArgs),
-    /// Now: etcdha node packages
-    #[command(hide = true)]
-    Packages(packages::PackagesArgs),
 }
 
 pub(super) fn run(args: &BundleArgs, session: &Session, output: &Output) -> Outcome {
@@ -33,6 +29,5 @@ pub(super) fn run(args: &BundleArgs, session: &Session, output: &Output) -> Outc
         BundleCommand::Create(args) => create::run(args, session, output),
         BundleCommand::Inspect(args) => inspect::run(args, output),
         BundleCommand::Apply(args) => apply::run(args, session, output),
-        BundleCommand::Packages(args) => packages::run(args, session, output),
     }
 }

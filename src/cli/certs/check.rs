@@ -17,8 +17,7 @@ use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::{ThisHost, connect_host, load, load_optional, load_or_read_host};
+use crate::cli::cluster_source::{ThisHost, connect_host, load_optional, load_or_read_host};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -62,7 +61,7 @@ pub(super) struct CheckArgs {
     cacert: Option<PathBuf>,
 
     /// Report certificates that expire within this time, such as 90d
-    #[arg(long = "within", alias = "warn-days", env = "ETCDHA_WARN_DAYS",
+    #[arg(long = "within",
         value_name = "DAYS",
         default_value_t = WARN_DAYS,
         value_parser = super::expiring::parse_coming_days,
@@ -77,9 +76,6 @@ pub(super) struct CheckArgs {
     /// Leave out warnings, including those about expiry
     #[arg(long, conflicts_with = "strict", help_heading = "Behaviour")]
     errors_only: bool,
-
-    #[command(flatten)]
-    cluster: ClusterArgs,
 }
 
 struct CheckDocument(CheckReport);
@@ -249,10 +245,9 @@ fn check(
     options: &CheckOptions,
 ) -> Result<CheckReport, CliError> {
     let Some(dir) = &args.dir else {
-        let cluster =
-            load_or_read_host(session, &args.cluster, ThisHost::AnyMember).map_err(|error| {
-                error.fix(format!("or name a directory: {}", Query::CheckDirectory))
-            })?;
+        let cluster = load_or_read_host(session, ThisHost::AnyMember).map_err(|error| {
+            error.fix(format!("or name a directory: {}", Query::CheckDirectory))
+        })?;
         let cluster = with_files_in_use(cluster.for_inspection());
         let only = args.node.as_ref().map(|node| member(&cluster, node));
         let only = only.transpose()?;
@@ -267,22 +262,14 @@ fn check(
         ))?;
         return Ok(report);
     };
-    let by_flags = !args.cluster.member.is_empty();
-    let is_known = by_flags || args.node.is_some();
-    if !is_known || (!by_flags && load_optional(session)?.is_none()) {
+    let cluster = args
+        .node
+        .as_ref()
+        .map(|_| load_optional(session))
+        .transpose()?;
+    let Some((cluster, node)) = cluster.flatten().zip(args.node.as_ref()) else {
         let dir = resolve_dir(dir, session)?;
         return check_directory(&dir, args.node.as_ref(), options).map_err(check_error);
-    }
-    let cluster = load(session, &args.cluster)?;
-    let flag = match &args.cluster.member[..] {
-        [only] => Some(only.name()),
-        _ => None,
-    };
-    let Some(node) = args.node.as_ref().or(flag) else {
-        let which = format!("whose directory is {}?", dir.display());
-        return Err(CliError::usage(which)
-            .expected(format!("one of {}", names(&cluster)))
-            .fix("name it: --node NAME"));
     };
     let member = member(&cluster, node)?;
     check_member(&cluster, member, &resolve_dir(dir, session)?, options).map_err(check_error)

@@ -17,7 +17,7 @@ use super::issue::{absolute, ensure_certificate_nodes, observe_error};
 use super::renew::parse_kind;
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
-use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::cluster_args::NodesAndPkiArgs;
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -50,7 +50,7 @@ pub(super) struct CsrArgs {
     nodes: Vec<NodeName>,
 
     /// Request a successor for every certificate in use whose CA's key is not at hand
-    #[arg(long, conflicts_with_all = ["kind", "replace", "hosts", "on", "strict"], help_heading = "Behaviour")]
+    #[arg(long, conflicts_with_all = ["kind", "replace", "on", "strict"], help_heading = "Behaviour")]
     all: bool,
 
     /// Only requests of this kind: server, peer, healthcheck-client, apiserver-etcd-client
@@ -59,12 +59,7 @@ pub(super) struct CsrArgs {
 
     /// Also make requests for certificates that are invalid or expire within the time of --within; their
     /// keys are kept
-    #[arg(
-        long = "force",
-        alias = "replace",
-        env = "ETCDHA_REPLACE",
-        help_heading = "Behaviour"
-    )]
+    #[arg(long = "force", help_heading = "Behaviour")]
     replace: bool,
 
     #[command(flatten)]
@@ -76,14 +71,9 @@ pub(super) struct CsrArgs {
         value_enum,
         value_name = "WHERE",
         hide_possible_values = true,
-        conflicts_with = "hosts",
         help_heading = "Target"
     )]
     on: Option<Location>,
-
-    /// The former spelling of --on hosts
-    #[arg(long, hide = true)]
-    hosts: bool,
 
     /// Treat template problems that cfssl ignores as errors
     #[arg(long, help_heading = "Behaviour")]
@@ -94,7 +84,7 @@ pub(super) struct CsrArgs {
     #[command(flatten)]
     state: StateArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
+    cluster: NodesAndPkiArgs,
 }
 
 /// All requested CSRs, in their state before the plan was applied.
@@ -215,7 +205,7 @@ impl Report for CsrReport {
 
 pub(super) fn run(args: &CsrArgs, session: &Session, output: &Output) -> Outcome {
     if args.all {
-        let spec = absolute(cluster_source::load(session, &args.cluster)?);
+        let spec = absolute(cluster_source::load_with_flags(session, &args.cluster)?);
         return super::csr_all::run(&spec, &args.nodes, args.change, session, output);
     }
     let request = request(args, session)?;
@@ -245,9 +235,9 @@ pub(super) fn run(args: &CsrArgs, session: &Session, output: &Output) -> Outcome
 }
 
 fn request(args: &CsrArgs, session: &Session) -> Result<CertsRequest, CliError> {
-    let spec = absolute(cluster_source::load(session, &args.cluster)?);
+    let spec = absolute(cluster_source::load_with_flags(session, &args.cluster)?);
     ensure_certificate_nodes(&args.nodes, &spec)?;
-    let place = if args.hosts || args.on == Some(Location::Hosts) {
+    let place = if args.on == Some(Location::Hosts) {
         CertsDestination::Hosts
     } else {
         CertsDestination::Operator {

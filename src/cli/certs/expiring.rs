@@ -7,7 +7,7 @@ use etcdha_workflow::certs::on_host::ExpiryThreshold;
 pub(super) struct ExpiringArgs {
     /// Treat certificates as expired if they expire within this time, such as 90d [default: 30d, at
     /// most a third of their lifetime]
-    #[arg(long = "within", alias = "expiring", env = "ETCDHA_EXPIRING", value_name = "DAYS", value_parser = parse_days, help_heading = "Behaviour")]
+    #[arg(long = "within", value_name = "DAYS", value_parser = parse_days, help_heading = "Behaviour")]
     expiring: Option<i64>,
 }
 
@@ -18,7 +18,7 @@ impl ExpiringArgs {
     }
 }
 
-/// Parses `90d`, and `90` as earlier releases took it.
+/// Parses `90d`, or `90`.
 pub(super) fn parse_days(text: &str) -> Result<i64, &'static str> {
     let days = text.strip_suffix('d').unwrap_or(text);
     days.parse()

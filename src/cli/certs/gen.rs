@@ -2,6 +2,7 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_model::request::IssueRequest;
 use etcdha_pki::Strictness;
 use etcdha_planner::request::Existing;
 use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};
@@ -11,7 +12,9 @@ use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
 use super::{Location, client};
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::StateArgs;
-use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::cluster_args::NodesAndPkiArgs;
+use crate::cli::doctor::RepairCall;
+use crate::cli::error::CliError;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -39,17 +42,12 @@ pub(super) struct GenArgs {
 
     /// Issue the certificate and key of an application instead, in pki/clients/NAME; may be repeated
     #[arg(long, value_name = "NAME", value_parser = client::parse_name,
-        conflicts_with_all = ["nodes", "on", "hosts"])]
+        conflicts_with_all = ["nodes", "on"])]
     client: Vec<String>,
 
     /// Replace certificates that are invalid or expire within the time of --within; keys are kept as in
     /// `certs renew`
-    #[arg(
-        long = "force",
-        alias = "replace",
-        env = "ETCDHA_REPLACE",
-        help_heading = "Behaviour"
-    )]
+    #[arg(long = "force", help_heading = "Behaviour")]
     replace: bool,
 
     /// With --force: make new private keys for them, too
@@ -65,14 +63,9 @@ pub(super) struct GenArgs {
         value_enum,
         value_name = "WHERE",
         hide_possible_values = true,
-        conflicts_with = "hosts",
         help_heading = "Target"
     )]
     on: Option<Location>,
-
-    /// The former spelling of --on hosts
-    #[arg(long, hide = true)]
-    hosts: bool,
 
     /// Treat template problems that cfssl ignores as errors
     #[arg(long, help_heading = "Behaviour")]
@@ -83,13 +76,31 @@ pub(super) struct GenArgs {
     #[command(flatten)]
     state: StateArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
+    cluster: NodesAndPkiArgs,
+}
+
+impl GenArgs {
+    pub(super) fn for_repair(
+        names: &[NodeName],
+        request: IssueRequest,
+        call: &RepairCall<'_>,
+    ) -> Result<Self, CliError> {
+        Ok(Self {
+            nodes: names.to_vec(),
+            replace: request.existing == Existing::ReplaceInvalid,
+            new_key: request.new_keys,
+            on: Some(Location::Hosts),
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+            ..call.defaults()?
+        })
+    }
 }
 
 pub(super) fn run(args: &GenArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = absolute(cluster_source::load(session, &args.cluster)?);
+    let spec = absolute(cluster_source::load_with_flags(session, &args.cluster)?);
     ensure_certificate_nodes(&args.nodes, &spec)?;
-    let place = if args.hosts || args.on == Some(Location::Hosts) {
+    let place = if args.on == Some(Location::Hosts) {
         CertsDestination::Hosts
     } else {
         CertsDestination::Operator {

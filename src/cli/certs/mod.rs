@@ -18,7 +18,10 @@ mod rotate;
 mod show;
 mod sign;
 
+use crate::cli::doctor::RepairCall;
+use crate::cli::error::CliError;
 use clap::{Args, Subcommand};
+use etcdha_model::request::CertificateRequest;
 
 use super::error::Outcome;
 use super::output::Output;
@@ -31,6 +34,24 @@ pub(super) struct CertsArgs {
     command: CertsCommand,
 }
 
+impl CertsArgs {
+    pub(super) fn for_repair(
+        request: &CertificateRequest,
+        call: &RepairCall<'_>,
+    ) -> Result<Self, CliError> {
+        let command = match request {
+            CertificateRequest::Issue { names, request } if !request.existing.only_renews() => {
+                CertsCommand::Gen(r#gen::GenArgs::for_repair(names, *request, call)?.into())
+            }
+            CertificateRequest::RepairRotation => {
+                CertsCommand::Rotate(rotate::RotateArgs::for_repair(call)?.into())
+            }
+            _ => CertsCommand::Renew(renew::RenewArgs::for_repair(request, call)?.into()),
+        };
+        Ok(Self { command })
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum CertsCommand {
     Check(Box<check::CheckArgs>),
@@ -41,9 +62,6 @@ enum CertsCommand {
     RenewCa(Box<authority::RenewCaArgs>),
     Revoke(Box<revoke::RevokeArgs>),
     Rotate(Box<rotate::RotateArgs>),
-    /// Now: etcdha certs rotate etcd-ca
-    #[command(hide = true)]
-    RotateCa(Box<rotate::RotateCaArgs>),
     Show(show::ShowArgs),
     Sign(Box<sign::SignArgs>),
 }
@@ -65,7 +83,6 @@ pub(super) fn run(args: &CertsArgs, session: &Session, output: &Output) -> Outco
         CertsCommand::RenewCa(args) => authority::renew(args, session, output),
         CertsCommand::Revoke(args) => revoke::run(args, session, output),
         CertsCommand::Rotate(args) => rotate::run(args, session, output),
-        CertsCommand::RotateCa(args) => rotate::run_as_rotate_ca(args, session, output),
         CertsCommand::Show(args) => show::run(args, output),
         CertsCommand::Sign(args) => sign::run(args, session, output),
     }

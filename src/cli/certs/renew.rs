@@ -2,6 +2,7 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_model::request::CertificateRequest;
 use etcdha_pki::{CertificateKind, Strictness};
 use etcdha_planner::request::Existing;
 use etcdha_workflow::Cluster;
@@ -13,8 +14,8 @@ use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 use super::Location;
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
 use super::renewal_result::{self, Wording};
-use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::{self, ThisHost, load_or_read_host};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::maintenance::{Maintenance, RollingArgs};
 use crate::cli::output::Output;
@@ -76,24 +77,44 @@ pub(super) struct RenewArgs {
         value_enum,
         value_name = "WHERE",
         hide_possible_values = true,
-        conflicts_with = "operator",
         help_heading = "Target"
     )]
     on: Option<Location>,
 
-    /// The former spelling of --on operator
-    #[arg(long, hide = true)]
-    operator: bool,
-
     /// Also renew the certificates and kubeconfigs of Kubernetes, and restart what needs it. A CA
     /// is renewed only if it has expired
-    #[arg(long, conflicts_with_all = ["kind", "new_key", "operator", "on"], help_heading = "Behaviour")]
+    #[arg(long, conflicts_with_all = ["kind", "new_key", "on"], help_heading = "Behaviour")]
     all: bool,
 
     #[command(flatten)]
     rolling: RollingArgs,
-    #[command(flatten)]
-    cluster: ClusterArgs,
+}
+
+impl RenewArgs {
+    pub(super) fn for_repair(
+        request: &CertificateRequest,
+        call: &RepairCall<'_>,
+    ) -> Result<Self, CliError> {
+        let (names, within, new_key, all) = match request {
+            CertificateRequest::Issue { names, request } => (
+                names,
+                (request.existing == Existing::RenewInvalid).then_some(0),
+                request.new_keys,
+                false,
+            ),
+            CertificateRequest::RenewAll { names, within } => (names, *within, false, true),
+            _ => return Err(call.unsupported()),
+        };
+        Ok(Self {
+            nodes: names.clone(),
+            kind: Vec::new(),
+            within,
+            new_key,
+            on: None,
+            all,
+            rolling: RollingArgs::for_repair(call),
+        })
+    }
 }
 
 pub(super) fn parse_kind(text: &str) -> Result<CertificateKind, String> {
@@ -105,11 +126,7 @@ pub(super) fn parse_kind(text: &str) -> Result<CertificateKind, String> {
 }
 
 pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = absolute(load_or_read_host(
-        session,
-        &args.cluster,
-        ThisHost::OnlyMember,
-    )?);
+    let spec = absolute(load_or_read_host(session, ThisHost::OnlyMember)?);
     if let Some(days) = args.within.filter(|days| *days < 0) {
         return Err(
             CliError::usage(format!("--within {days} is in the past")).expected("0 or more")
@@ -119,7 +136,7 @@ pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outco
         return all(args, with_files_in_use(spec), session, output);
     }
     ensure_certificate_nodes(&args.nodes, &spec)?;
-    let is_local = args.operator || args.on == Some(Location::Operator);
+    let is_local = args.on == Some(Location::Operator);
     let place = if is_local {
         CertsDestination::Operator {
             directory: spec.pki.dir.clone(),

@@ -1,4 +1,4 @@
-//! `etcdha certs rotate`, and its former name for etcd's CA.
+//! `etcdha certs rotate`.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +12,13 @@ use etcdha_workflow::cert_lifetime::{self, keys};
 
 use super::authority::{connect, observe};
 use crate::cli::change::{Change, ChangeResult, Changed, Results, Scope, nothing_to_do};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::maintenance::{Maintenance, RollingArgs, SnapshotFirst};
 use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::remember_keys;
 use crate::cli::{etcd, secrets};
 
 /// Replace keys, and lock the old ones out
@@ -60,10 +60,17 @@ pub(super) struct RotateArgs {
     common: CommonArgs,
 }
 
-#[derive(Args, Debug)]
-pub(super) struct RotateCaArgs {
-    #[command(flatten)]
-    common: CommonArgs,
+impl RotateArgs {
+    pub(super) fn for_repair(call: &RepairCall<'_>) -> Result<Self, CliError> {
+        Ok(Self {
+            repair: true,
+            common: CommonArgs {
+                rolling: RollingArgs::for_repair(call),
+                ..call.defaults()?
+            },
+            ..call.defaults()?
+        })
+    }
 }
 
 #[derive(Args, Debug)]
@@ -126,7 +133,7 @@ pub(super) fn run(args: &RotateArgs, session: &Session, output: &Output) -> Outc
         return block_on(rotate_etcd_ca(
             command,
             &args.common,
-            Some(&args.backups),
+            &args.backups,
             session,
             output,
         ))?;
@@ -145,17 +152,6 @@ pub(super) fn run(args: &RotateArgs, session: &Session, output: &Output) -> Outc
         options: args.common.options(),
     };
     block_on(rotate_keys(&command, args, &request, session, output))?
-}
-
-/// Under its former name, the command saves no backups.
-pub(super) fn run_as_rotate_ca(args: &RotateCaArgs, session: &Session, output: &Output) -> Outcome {
-    let command = connect(&args.common.rolling, session, output)?;
-    let spec = command.spec.clone();
-    let code = block_on(rotate_etcd_ca(command, &args.common, None, session, output))??;
-    if !args.common.rolling.common.change.dry_run {
-        remember_keys(&spec, session);
-    }
-    Ok(code)
 }
 
 fn repair(command: &Maintenance<'_>, args: &RollingArgs, session: &Session) -> Outcome {
@@ -277,7 +273,7 @@ fn report(command: &Maintenance<'_>, course: &Course, output: &Output) -> Outcom
 async fn rotate_etcd_ca(
     command: Maintenance<'_>,
     args: &CommonArgs,
-    backups: Option<&SnapshotFirst>,
+    backups: &SnapshotFirst,
     session: &Session,
     output: &Output,
 ) -> Outcome {
@@ -306,7 +302,7 @@ async fn rotate_etcd_ca(
         &session.run,
         Scope::cluster(&command.spec),
     );
-    if let Some(backups) = backups.filter(|_| !change.plan.is_empty()) {
+    if !change.plan.is_empty() {
         change
             .plan
             .notes
@@ -331,7 +327,7 @@ async fn rotate_etcd_ca(
         unneeded: "the new CA is in place",
     };
     let changed = Box::pin(change.run_and_report(context, results, output)).await?;
-    if let (Changed::Applied(_), Some(backups)) = (&changed, backups) {
+    if let Changed::Applied(_) = &changed {
         let saved = back_up(backups, &command, &access, session, output).await;
         saved.map_err(without_new_backup)?;
     }

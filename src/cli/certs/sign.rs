@@ -69,12 +69,7 @@ pub(super) struct SignArgs {
     names: Vec<San>,
 
     /// Replace existing certificates
-    #[arg(
-        long = "force",
-        alias = "replace",
-        env = "ETCDHA_REPLACE",
-        help_heading = "Behaviour"
-    )]
+    #[arg(long = "force", help_heading = "Behaviour")]
     replace: bool,
 
     #[command(flatten)]

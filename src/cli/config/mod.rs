@@ -7,7 +7,6 @@ pub(super) mod upload;
 use clap::{Args, Subcommand};
 
 use super::error::Outcome;
-use super::lint::cluster_file;
 use super::output::Output;
 use super::session::Session;
 
@@ -20,19 +19,15 @@ pub(super) struct ConfigArgs {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    Show(Box<show::ShowArgs>),
+    Show(show::ShowArgs),
     Schema(schema::SchemaArgs),
     Upload(upload::UpdateArgs),
-    /// Now: etcdha lint
-    #[command(hide = true)]
-    Check(cluster_file::CheckArgs),
 }
 
 pub(super) fn run(args: &ConfigArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        ConfigCommand::Check(args) => cluster_file::run(args, session, output),
         ConfigCommand::Upload(args) => upload::run(args, session, output),
         ConfigCommand::Schema(args) => schema::run(args, output),
-        ConfigCommand::Show(args) => show::run(args, session, output),
+        ConfigCommand::Show(_) => show::run(session, output),
     }
 }

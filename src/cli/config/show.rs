@@ -2,7 +2,6 @@
 
 use clap::Args;
 
-use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -15,19 +14,16 @@ use crate::cli::session::Session;
 ///   $ etcdha config show
 ///   $ etcdha config show -o json
 ///
-/// Shows all defaults, with resolved paths and with the given flags applied. The output is itself a
+/// Shows all defaults, with resolved paths. The output is itself a
 /// valid cluster file.
 ///
-/// Exit codes: 0 shown, 2 neither a cluster file nor members, or errors in them
+/// Exit codes: 0 shown, 2 there is no cluster file, or it has errors
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct ShowArgs {
-    #[command(flatten)]
-    cluster: ClusterArgs,
-}
+pub(super) struct ShowArgs;
 
-pub(super) fn run(args: &ShowArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = load_offline(session, &args.cluster)?;
+pub(super) fn run(session: &Session, output: &Output) -> Outcome {
+    let spec = load_offline(session)?;
     let document = spec.document();
     let text = match output.format {
         Format::Json => serde_json::to_string_pretty(&document)

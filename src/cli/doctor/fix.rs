@@ -2,13 +2,11 @@
 //!
 //! It plans nothing itself. Each repair is an ordinary command, with its own plan, question and receipt.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use clap::parser::ValueSource;
 use etcdha_inventory::Inventory;
 use etcdha_planner::examine::doctor::{Examination, Repair};
 use etcdha_planner::findings::FindingId;
@@ -17,8 +15,10 @@ use etcdha_planner::{Command, Request};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::applied;
 
-use super::DoctorArgs;
+use super::call::{RepairCall, SharedArgs};
+use super::{DoctorArgs, ExamineArgs};
 use crate::cli::apiserver::parse_wait;
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::StateArgs;
 use crate::cli::cluster_source::WithoutEdits;
 use crate::cli::command;
@@ -26,31 +26,16 @@ use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Style, sanitize};
 use crate::cli::session::Session;
+use crate::cli::snapshot::store_args::read_location_parser;
+use etcdha_model::request::Backup;
+use etcdha_model::{ClusterSpec, SnapshotLocation, shell_word};
+use etcdha_steps::Options;
 
 /// The pause between two examinations of a cluster that is coming up.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// A pod that has failed is tried again within this time, so a failure that lasts longer is real.
 const PASSING: Duration = Duration::from_secs(25);
-
-/// The flags of `doctor` that its repairs get too, if they have them.
-const PASSED_ON: [&str; 15] = [
-    "accept-new",
-    "cacert",
-    "cert",
-    "color",
-    "config",
-    "endpoints",
-    "key",
-    "kubeconfig",
-    "member-root",
-    "quiet",
-    "ssh-timeout",
-    "state-dir",
-    "timeout",
-    "user",
-    "wait",
-];
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Repair")]
@@ -68,8 +53,8 @@ pub(super) struct FixArgs {
     dry_run: bool,
 
     /// The backup to take files from that no host has any more [default: backup: in the cluster file]
-    #[arg(long, value_name = "LOCATION")]
-    backup: Option<String>,
+    #[arg(long, value_name = "LOCATION", value_parser = read_location_parser())]
+    backup: Option<SnapshotLocation>,
 
     /// The private key that opens the backup
     #[arg(long, value_name = "FILE")]
@@ -88,27 +73,30 @@ impl FixArgs {
         self.fix
     }
 
-    fn backup_location(&self, inventory: &Inventory) -> Option<String> {
-        let declared = inventory.declared.as_ref()?.backup.as_ref();
-        self.backup
+    /// Returns what the repairs get from this run, whose recorded options are `options`.
+    pub(super) fn shared(
+        &self,
+        examine: &ExamineArgs,
+        options: Options,
+        declared: Option<&ClusterSpec>,
+    ) -> SharedArgs {
+        let declared = declared.and_then(|spec| spec.backup.as_ref());
+        let location = self
+            .backup
             .clone()
-            .or_else(|| Some(declared?.location.join("").to_string()))
-    }
-
-    /// Returns the command line of an advised command, with the backup that the operator has named.
-    fn arguments(&self, command: &Command, inventory: &Inventory) -> Vec<OsString> {
-        if let Request::Workflow(WorkflowRequest::RestoreFiles(_)) = command.request
-            && let Some((location, identity)) =
-                self.backup_location(inventory).zip(self.identity.as_ref())
-        {
-            let words = ["restore", &location, "--files-only", "--identity"].map(OsString::from);
-            return words.into_iter().chain([identity.into()]).collect();
+            .or_else(|| Some(declared?.location.join("")));
+        SharedArgs {
+            change: ChangeArgs {
+                yes: self.yes,
+                dry_run: self.dry_run,
+            },
+            state: self.state.clone(),
+            etcd: examine.etcd.clone(),
+            kubernetes: examine.kubernetes.clone(),
+            backup: location.zip(self.identity.clone()),
+            wait: options.contains_key("wait").then_some(self.wait),
+            options,
         }
-        command
-            .arguments()
-            .into_iter()
-            .map(OsString::from)
-            .collect()
     }
 }
 
@@ -131,8 +119,10 @@ pub(super) fn run(
     session: &Session,
     output: &Output,
 ) -> Outcome<Inventory> {
+    let options = session.run.request().options.clone().unwrap_or_default();
+    let shared = |spec: Option<&ClusterSpec>| args.fix.shared(&args.examine, options.clone(), spec);
     let Some(declared) = &inventory.declared else {
-        return repair(args, inventory, session, output);
+        return repair(args, &shared(None), inventory, session, output);
     };
     let without_edits = WithoutEdits {
         applied: applied::read(&Cluster::new(declared.clone(), session.hosts())),
@@ -144,14 +134,16 @@ pub(super) fn run(
     let mut target = declared.clone();
     without_edits.put_into(&mut target);
     let has_edits = target != *declared;
+    let shared = shared(Some(&target));
     let mut repairs = session.again();
     repairs.without_edits = Some(Arc::new(without_edits));
     if !has_edits {
-        return repair(args, inventory, &repairs, output);
+        return repair(args, &shared, inventory, &repairs, output);
     }
     tracing::info!("the cluster file has changes that were not applied; repairs leave them out");
     repair(
         args,
+        &shared,
         args.examine.collect(&repairs, false)?,
         &repairs,
         output,
@@ -162,11 +154,12 @@ pub(super) fn run(
 /// Repairs until nothing urgent is left or nothing improves, and returns the last inventory.
 fn repair(
     args: &DoctorArgs,
+    shared: &SharedArgs,
     mut inventory: Inventory,
     session: &Session,
     output: &Output,
 ) -> Outcome<Inventory> {
-    let has_backup = args.fix.identity.is_some() && args.fix.backup_location(&inventory).is_some();
+    let has_backup = shared.backup.is_some();
     let mut tried: Vec<Attempt> = Vec::new();
     let mut last_change: Option<Instant> = None;
     let start = Instant::now();
@@ -178,8 +171,9 @@ fn repair(
             .find(|it| !(tried.contains(&attempt_of(it)) || (is_recent && it.may_be_passing())));
         match next {
             Some(repair) => {
+                tracing::info!(finding = %repair.cause.id, node = repair.cause.node, "this is the most urgent cause that needs no person");
                 tried.push(attempt_of(&repair));
-                let has_changed = carry_out(&args.fix, &repair, &inventory, session, output)?;
+                let has_changed = carry_out(shared, &repair, session, output)?;
                 if args.fix.dry_run {
                     return Ok(inventory);
                 }
@@ -230,9 +224,8 @@ fn report_rest(found: &Examination, inventory: &Inventory, tried: &[Attempt], ou
 
 /// Runs the commands of a repair. Returns false if the first was refused, so that nothing has changed.
 fn carry_out(
-    args: &FixArgs,
+    shared: &SharedArgs,
     repair: &Repair<'_>,
-    inventory: &Inventory,
     session: &Session,
     output: &Output,
 ) -> Outcome<bool> {
@@ -243,19 +236,13 @@ fn carry_out(
         sanitize(&repair.cause.message)
     ));
     for (index, command) in repair.commands.iter().enumerate() {
-        let mut arguments = args.arguments(command, inventory);
-        let shown = Vec::from_iter(arguments.iter().map(etcdha_model::shell_word));
-        output.note(format!("$ etcdha {}", sanitize(&shown.join(" "))));
+        let call = RepairCall::new(command, shared)?;
+        output.note(format!("$ {}", sanitize(&shown(command, shared))));
         // The second plan depends on what the first one changes.
-        if args.dry_run && index > 0 {
+        if shared.change.dry_run && index > 0 {
             continue;
         }
-        arguments.extend(flags_for(&arguments));
-        arguments.extend(args.yes.then(|| "--yes".into()));
-        arguments.extend(args.dry_run.then(|| "--dry-run".into()));
-        let line = command::parse([OsString::from("etcdha")].into_iter().chain(arguments));
-        let line = line.map_err(|_| CliError::failed(format!("run {command}")))?;
-        let result = command::run_as_repair(line, session, &nested);
+        let result = command::run_as_repair(&command.request, &call, session, &nested);
         output.note("");
         match result {
             Ok(_) => {}
@@ -273,45 +260,14 @@ fn carry_out(
     Ok(true)
 }
 
-/// Returns those flags of this run's command line that say how to reach the cluster, as far as the
-/// command with these arguments takes them. Variables reach it by themselves.
-fn flags_for(arguments: &[OsString]) -> Vec<OsString> {
-    let mut tree = command::tree();
-    tree.build();
-    let matches = tree
-        .clone()
-        .try_get_matches_from(std::env::args_os())
-        .unwrap_or_default();
-    let (Some(own), Some(matches)) = (
-        tree.find_subcommand("doctor"),
-        matches.subcommand_matches("doctor"),
-    ) else {
-        return Vec::new();
-    };
-    let mut target = &tree;
-    for word in arguments {
-        match target.find_subcommand(word) {
-            Some(child) => target = child,
-            None => break,
+/// Returns a repair's command line, with the backup that the operator has named.
+fn shown(command: &Command, shared: &SharedArgs) -> String {
+    match (&command.request, &shared.backup) {
+        (Request::Workflow(WorkflowRequest::RestoreFiles(_)), Some((location, identity))) => {
+            let backup = Backup::in_file(&location.to_string());
+            let request = WorkflowRequest::RestoreFiles(Some(backup));
+            format!("{request} --identity {}", shell_word(identity))
         }
+        _ => command.to_string(),
     }
-    let mut flags = Vec::new();
-    for arg in own.get_arguments() {
-        let id = arg.get_id().as_str();
-        let Some(long) = arg.get_long().filter(|long| PASSED_ON.contains(long)) else {
-            continue;
-        };
-        let is_taken = target.get_arguments().any(|it| it.get_long() == Some(long));
-        if !is_taken || matches.value_source(id) != Some(ValueSource::CommandLine) {
-            continue;
-        }
-        if !arg.get_action().takes_values() {
-            flags.push(format!("--{long}").into());
-            continue;
-        }
-        for value in matches.get_raw(id).into_iter().flatten() {
-            flags.extend([format!("--{long}").into(), value.to_owned()]);
-        }
-    }
-    flags
 }

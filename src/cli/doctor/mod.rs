@@ -1,6 +1,9 @@
 //! `etcdha doctor`.
 
+mod call;
 mod fix;
+
+pub(super) use call::RepairCall;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

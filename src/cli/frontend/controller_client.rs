@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 #[command(next_help_heading = "Behaviour")]
 pub(super) struct ControllerClientArgs {
     /// Where frontend run listens on this node (its --listen), or off to not query it
-    #[arg(long, alias = "care", value_name = "ADDRESS", default_value = "127.0.0.1:10269", value_parser = listen)]
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:10269", value_parser = listen)]
     controller: Listen,
 
     #[command(flatten)]

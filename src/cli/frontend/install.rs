@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use etcdha_engine::Context;
 use etcdha_inventory::node_setup::FrontEndHost;
+use etcdha_model::NodeName;
 use etcdha_model::request::FrontEndRequest;
 use etcdha_planner::commands::frontend::install::{
     InstallRequest, plan, plan_removal, with_own_file,
@@ -19,6 +20,7 @@ use super::on_nodes::NodeSelection;
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Results, Scope, StateArgs};
 use crate::cli::cluster_source;
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -45,7 +47,7 @@ pub(super) struct InstallArgs {
     /// How the front end runs: systemd, static-pod or privileged-pod [default: what the node has,
     /// else what the other nodes have, else systemd; static-pod with --image, or if etcdha can't
     /// run systemctl on the nodes]
-    #[arg(long = "as", alias = "by", env = "ETCDHA_BY", value_name = "KIND", value_parser = kind, help_heading = "Target")]
+    #[arg(long = "as", value_name = "KIND", value_parser = kind, help_heading = "Target")]
     by: Option<FrontendKind>,
 
     #[command(flatten)]
@@ -65,14 +67,39 @@ pub(super) struct InstallArgs {
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     ca: Option<PathBuf>,
 
-    /// The former spelling of `frontend remove`
-    #[arg(long, hide = true)]
+    /// True for `frontend remove`.
+    #[arg(skip)]
     remove: bool,
 
     #[command(flatten)]
     change: ChangeArgs,
     #[command(flatten)]
     state: StateArgs,
+}
+
+impl InstallArgs {
+    pub(super) fn for_repair(
+        names: &[NodeName],
+        by: Option<&str>,
+        image: Option<&str>,
+        call: &RepairCall<'_>,
+    ) -> Result<Self, CliError> {
+        let defaults: Self = call.defaults()?;
+        Ok(Self {
+            by: by
+                .map(kind)
+                .transpose()
+                .map_err(CliError::usage)?
+                .or(defaults.by),
+            nodes: NodeSelection {
+                names: names.to_vec(),
+            },
+            image: image.map(str::to_owned).or(defaults.image),
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+            ..defaults
+        })
+    }
 }
 
 impl InstallArgs {
@@ -104,7 +131,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let Some(spec) = cluster_source::load_optional(session)? else {
         return Err(cluster_source::no_file());
     };
-    let names = args.nodes.names();
+    let names = args.nodes.names.clone();
     cluster_source::ensure_known_nodes(&names, &spec)?;
     let request = InstallRequest {
         nodes: names.clone(),

@@ -23,22 +23,12 @@ use crate::cli::session::Session;
 pub(super) struct NodeSelection {
     /// Nodes of the cluster file [default: all]
     #[arg(value_name = "NODE", value_delimiter = ',')]
-    names: Vec<NodeName>,
-
-    /// The former spelling of NODE
-    #[arg(long, value_delimiter = ',', hide = true)]
-    nodes: Vec<NodeName>,
-}
-
-impl NodeSelection {
-    pub(super) fn names(&self) -> Vec<NodeName> {
-        [self.names.as_slice(), &self.nodes].concat()
-    }
+    pub(super) names: Vec<NodeName>,
 }
 
 /// The nodes to ask.
 #[derive(Args, Debug)]
-#[command(mut_arg("nodes", not_for_this_host), mut_arg("names", |names| {
+#[command(mut_arg("names", |names| {
     not_for_this_host(names).help("Nodes of the cluster file to ask by ssh [default: this host if it is a node, else all]")
 }))]
 pub(super) struct NodesArgs {
@@ -60,7 +50,7 @@ impl NodesArgs {
         // A file that is invalid, or is a node's own, is left to the local command.
         let is_remote =
             || matches!(load_optional_offline(session), Ok(Some(it)) if is_outside(&it));
-        let names = self.selection.names();
+        let names = self.selection.names.clone();
         if names.is_empty() && (target.has_flags() || !is_remote()) {
             return Ok(None);
         }
@@ -133,7 +123,7 @@ pub(super) fn run(
         Format::Json | Format::Yaml => "--output=json",
     };
     let command = [command, &[format]].concat();
-    let report = NodesReport(run_on_nodes(cluster, &args.selection.names(), &command));
+    let report = NodesReport(run_on_nodes(cluster, &args.selection.names, &command));
     if report.0.is_empty() {
         return Err(
             CliError::usage("no node of the cluster file has a front end")

@@ -29,7 +29,7 @@ pub(super) struct RemoveArgs {
     nodes: NodeSelection,
 
     /// Remove it from the host that this command runs on, which needs no cluster file
-    #[arg(long, conflicts_with_all = ["names", "nodes"], help_heading = "Target")]
+    #[arg(long, conflicts_with = "names", help_heading = "Target")]
     this_host: bool,
 
     #[command(flatten)]

@@ -2,26 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
 use etcdha_model::{ClusterSpec, Diagnostic, MemberSpec, Severity, counted};
 use etcdha_workflow::apply::named_files::named_file_diagnostics;
 use etcdha_workflow::config::file::{ClusterFileError, load_cluster_file, release_diagnostics};
 use etcdha_workflow::frontend;
-use serde::Serialize;
 
 use crate::cli::cluster_source::{diagnostic_error, file_error, no_file};
-use crate::cli::error::{CliError, Outcome};
+use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, sanitize};
-use crate::cli::session::Session;
-
-/// The arguments of the former command for this part.
-#[derive(Args, Debug)]
-pub(in crate::cli) struct CheckArgs {
-    /// The cluster file; the same as --config
-    #[arg(value_name = "FILE")]
-    file: Option<PathBuf>,
-}
+use crate::cli::output::{Page, sanitize};
 
 pub(super) struct ConfigCheck {
     path: PathBuf,
@@ -50,14 +39,8 @@ impl ConfigCheck {
     }
 }
 
-impl Report for ConfigCheck {
-    const KIND: &'static str = "ConfigCheck";
-
-    fn document(&self) -> impl Serialize {
-        self.json()
-    }
-
-    fn page(&self, page: &mut Page) {
+impl ConfigCheck {
+    pub(super) fn page(&self, page: &mut Page) {
         let diagnostics = self.diagnostics.iter();
         let errors = diagnostics.map(|diagnostic| diagnostic_error(Some(&self.path), diagnostic));
         if let Some(errors) = CliError::all(errors) {
@@ -129,12 +112,6 @@ fn check_either_kind(path: &Path) -> Result<ConfigCheck, CliError> {
         summary,
         diagnostics,
     })
-}
-
-pub(in crate::cli) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
-    let report = check(args.file.as_deref().or(session.config.as_deref()))?;
-    output.emit(&report)?;
-    Ok(super::exit_code(report.has_failed(false)))
 }
 
 pub(super) fn check(named: Option<&Path>) -> Result<ConfigCheck, CliError> {

@@ -10,22 +10,10 @@ use etcdha_workflow::manifest::lint::{
     HostFiles, LintError, LintRequest, SettingsKind, lint_manifests,
 };
 use jiff::Timestamp;
-use serde::Serialize;
 
-use crate::cli::error::{CliError, Outcome};
+use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Style, sanitize};
-
-/// The arguments of the former command for this part.
-#[derive(Args, Debug)]
-pub(in crate::cli) struct LintArgs {
-    /// Manifests, and directories of manifests
-    #[arg(value_name = "FILE", required = true)]
-    files: Vec<PathBuf>,
-
-    #[command(flatten)]
-    options: Options,
-}
+use crate::cli::output::{Page, Style, sanitize};
 
 #[derive(Args, Debug)]
 pub(super) struct Options {
@@ -66,14 +54,8 @@ impl LintDocument {
     }
 }
 
-impl Report for LintDocument {
-    const KIND: &'static str = "ManifestLint";
-
-    fn document(&self) -> impl Serialize {
-        self.json()
-    }
-
-    fn page(&self, page: &mut Page) {
+impl LintDocument {
+    pub(super) fn page(&self, page: &mut Page) {
         for (found, files) in collapse_repeated(&self.0.findings) {
             print_finding(page, found, files);
         }
@@ -192,12 +174,6 @@ fn unchecked_hint(report: &LintReport, missing: Missing) -> Option<String> {
             EtcdVersion::SUPPORTED_RANGE
         ),
     })
-}
-
-pub(in crate::cli) fn run(args: &LintArgs, output: &Output) -> Outcome {
-    let report = check(&args.files, Vec::new(), &args.options)?;
-    output.emit(&report)?;
-    Ok(super::exit_code(report.has_failed(args.options.strict)))
 }
 
 pub(super) fn check(

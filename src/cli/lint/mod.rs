@@ -1,8 +1,8 @@
 //! `etcdha lint`: checks files of any kind that etcdha has rules for.
 
-pub(super) mod cluster_file;
-pub(super) mod manifests;
-pub(super) mod proxies;
+mod cluster_file;
+mod manifests;
+mod proxies;
 
 use std::path::PathBuf;
 

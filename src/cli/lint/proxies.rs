@@ -3,29 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::Args;
 use etcdha_manifest::frontend::lint::{Finding, LintReport, Severity};
 use etcdha_model::counted;
 use etcdha_workflow::frontend::lint::lint_files;
-use serde::Serialize;
 
 use crate::cli::cluster_source::load_optional_offline;
-use crate::cli::error::{CliError, Outcome};
+use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Style, sanitize};
+use crate::cli::output::{Page, Style, sanitize};
 use crate::cli::session::Session;
-
-/// The arguments of the former command for this part.
-#[derive(Args, Debug)]
-pub(in crate::cli) struct LintArgs {
-    /// Configurations, apiservers' manifests and certificates, of one host or of several
-    #[arg(value_name = "FILE", required = true)]
-    files: Vec<PathBuf>,
-
-    /// Count warnings as errors
-    #[arg(long, help_heading = "Behaviour")]
-    strict: bool,
-}
 
 /// The most unchecked files to list by name; the JSON has all of them.
 const MAX_LISTED: usize = 5;
@@ -124,14 +110,8 @@ impl Linted {
     }
 }
 
-impl Report for Linted {
-    const KIND: &'static str = "FrontendLint";
-
-    fn document(&self) -> impl Serialize {
-        self.json()
-    }
-
-    fn page(&self, page: &mut Page) {
+impl Linted {
+    pub(super) fn page(&self, page: &mut Page) {
         for found in &self.report.findings {
             print_finding(page, found);
         }
@@ -159,12 +139,6 @@ fn print_finding(page: &mut Page, found: &Finding) {
     page.line(format!("{location}  {severity}  {} {}", rule.id, rule.name));
     page.line(format!("    {}: {}", sanitize(&found.message), rule.why));
     page.line(format!("    {} {}", Style::Good.paint("fix:"), rule.fix));
-}
-
-pub(in crate::cli) fn run(args: &LintArgs, session: &Session, output: &Output) -> Outcome {
-    let report = check(&args.files, session)?;
-    output.emit(&report)?;
-    Ok(super::exit_code(report.has_failed(args.strict)))
 }
 
 pub(super) fn check(files: &[PathBuf], session: &Session) -> Result<Linted, CliError> {

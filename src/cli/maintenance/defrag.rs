@@ -7,6 +7,7 @@ use etcdha_planner::Request;
 use super::flow::RollingArgs;
 use crate::cli::change::Results;
 use crate::cli::cluster_source;
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -29,12 +30,7 @@ pub(in crate::cli) struct DefragArgs {
     names: Vec<NodeName>,
 
     /// Also defragment members that have little to gain
-    #[arg(
-        long = "force",
-        alias = "always",
-        env = "ETCDHA_ALWAYS",
-        help_heading = "Behaviour"
-    )]
+    #[arg(long = "force", help_heading = "Behaviour")]
     always: bool,
 
     /// If NOSPACE is raised: drop all history, defragment every member, and disarm the alarm
@@ -43,6 +39,21 @@ pub(in crate::cli) struct DefragArgs {
 
     #[command(flatten)]
     rolling: RollingArgs,
+}
+
+impl DefragArgs {
+    pub(super) fn for_repair(request: &Request, call: &RepairCall<'_>) -> Self {
+        let (names, always) = match request {
+            Request::Defragment { names, always } => (names.clone(), *always),
+            _ => (Vec::new(), false),
+        };
+        Self {
+            names,
+            always,
+            nospace: *request == Request::EndNospace,
+            rolling: RollingArgs::for_repair(call),
+        }
+    }
 }
 
 pub(in crate::cli) fn run(args: &DefragArgs, session: &Session, output: &Output) -> Outcome {

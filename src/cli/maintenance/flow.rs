@@ -17,6 +17,7 @@ use super::SnapshotFirst;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
 use crate::cli::change::{Change, Changed, Results, Scope, StateArgs, checking, is_reviewed};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -49,6 +50,21 @@ pub(in crate::cli) struct RollingArgs {
     pub(in crate::cli) common: MaintenanceArgs,
     #[command(flatten)]
     kubernetes: KubeconfigArgs,
+}
+
+impl RollingArgs {
+    pub(in crate::cli) fn for_repair(call: &RepairCall<'_>) -> Self {
+        Self {
+            allow_quorum_risk: call.allow_quorum_risk,
+            wait: call.wait(),
+            common: MaintenanceArgs {
+                change: call.shared.change,
+                state: call.shared.state.clone(),
+                etcd: call.shared.etcd.clone(),
+            },
+            kubernetes: call.shared.kubernetes.clone(),
+        }
+    }
 }
 
 /// A command that has connected to its cluster.

@@ -9,7 +9,10 @@ pub(super) mod restart;
 mod snapshot_first;
 pub(super) mod topology;
 
+use crate::cli::doctor::RepairCall;
+use crate::cli::error::CliError;
 use clap::{Args, Subcommand};
+use etcdha_model::request::Request;
 pub(super) use flow::{Maintenance, RollingArgs};
 pub(super) use snapshot_first::SnapshotFirst;
 
@@ -23,6 +26,21 @@ use super::session::Session;
 pub(super) struct EtcdCommandArgs {
     #[command(subcommand)]
     command: EtcdCommand,
+}
+
+impl EtcdCommandArgs {
+    pub(super) fn for_repair(request: &Request, call: &RepairCall<'_>) -> Result<Self, CliError> {
+        let command = match request {
+            Request::Repoint(request) => {
+                EtcdCommand::Repoint(repoint::RepointArgs::for_repair(request, call)?.into())
+            }
+            Request::Defragment { .. } | Request::EndNospace => {
+                EtcdCommand::Defrag(defrag::DefragArgs::for_repair(request, call).into())
+            }
+            _ => return Err(call.unsupported()),
+        };
+        Ok(Self { command })
+    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -59,7 +59,7 @@ struct ReleaseArgs {
     image: Option<String>,
 
     /// Its path on the hosts, for services [default: the program that the unit starts]
-    #[arg(long = "etcd-binary", alias = "binary", env = "ETCDHA_BINARY", value_name = "PATH", value_parser = parse_binary)]
+    #[arg(long = "etcd-binary", value_name = "PATH", value_parser = parse_binary)]
     binary: Option<String>,
 
     #[command(flatten)]

@@ -7,6 +7,7 @@ use etcdha_workflow::maintenance::settings;
 
 use super::flow::RollingArgs;
 use crate::cli::change::Results;
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::secrets;
@@ -40,6 +41,16 @@ pub(in crate::cli) struct RestartArgs {
 
     #[command(flatten)]
     rolling: RollingArgs,
+}
+
+impl RestartArgs {
+    pub(in crate::cli) fn for_repair(names: &[NodeName], call: &RepairCall<'_>) -> Self {
+        Self {
+            names: names.to_vec(),
+            settings: false,
+            rolling: RollingArgs::for_repair(call),
+        }
+    }
 }
 
 pub(in crate::cli) fn run(args: &RestartArgs, session: &Session, output: &Output) -> Outcome {

@@ -19,13 +19,7 @@ use crate::cli::snapshot::AutomaticSave;
 pub(in crate::cli) struct SnapshotFirst {
     /// The directory for the snapshots that an upgrade, a downgrade or a rotation saves [default: the
     /// location of backup: in the cluster file, else snapshots/ in the state directory]
-    #[arg(
-        long = "snapshot",
-        alias = "snapshot-dir",
-        env = "ETCDHA_SNAPSHOT_DIR",
-        value_name = "DIR",
-        help_heading = "Behaviour"
-    )]
+    #[arg(long = "snapshot", value_name = "DIR", help_heading = "Behaviour")]
     snapshot_dir: Option<PathBuf>,
 
     /// Encrypt those snapshots to this age recipient (age1…), which is public; may be repeated

@@ -22,7 +22,6 @@ use serde::Serialize;
 use crate::cli::apiserver::{EtcdFileArgs, Row, parse_wait, rows};
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs, checking};
-use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::{ExistingArgs, change_request};
@@ -32,6 +31,9 @@ use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
+
+/// How long an apiserver may take to restart and be ready before its old manifest is put back.
+const APISERVER_WAIT: Duration = Duration::from_secs(180);
 
 /// Move etcd between the masters and hosts of its own
 ///
@@ -62,12 +64,6 @@ pub(in crate::cli) struct MoveArgs {
         help_heading = "Behaviour")]
     wait: Duration,
 
-    /// How long to wait for an apiserver to restart and be ready before its old manifest is put
-    /// back
-    #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
-        hide = true)]
-    apiserver_wait: Duration,
-
     /// Kubeconfig of an administrator [default: the nodes' /etc/kubernetes/admin.conf]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     kubeconfig: Option<PathBuf>,
@@ -82,8 +78,6 @@ pub(in crate::cli) struct MoveArgs {
     state: StateArgs,
     #[command(flatten)]
     etcd: EtcdArgs,
-    #[command(flatten)]
-    cluster: ClusterArgs,
 }
 
 /// The result of a topology move.
@@ -145,7 +139,7 @@ impl Report for MoveReport {
 }
 
 pub(in crate::cli) fn run(args: &MoveArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster_source::load(session, &args.cluster)?;
+    let spec = cluster_source::load(session)?;
     if spec.leaving_members().next().is_none() {
         return Err(nothing_moves(&spec));
     }
@@ -227,7 +221,7 @@ fn request(
     Ok(TopologyMoveRequest {
         repoint: ApiserverRequest {
             kubeconfig: kubeconfig.map(std::path::absolute).transpose()?,
-            ..change_request(spec, &state, args.apiserver_wait, repoint)
+            ..change_request(spec, &state, APISERVER_WAIT, repoint)
         },
         add: MemberAddRequest {
             kubeconfig: args.kubeconfig.clone(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_clients::etcd::{AvailabilityReport, ClusterAccess, verify_consistency};
 use etcdha_model::etcd::Quorum;
+use etcdha_model::request::AddRequest;
 use etcdha_model::request::{Query, RepointRequest, ServerSelection, WorkflowRequest};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Topology, counted};
 use etcdha_steps::Outcome as StepOutcome;
@@ -18,7 +19,8 @@ use serde::Serialize;
 use super::common::{CommonArgs, ExistingArgs};
 use super::phases;
 use crate::cli::apiserver::parse_wait;
-use crate::cli::cluster_args::{ClusterArgs, MemberFlag};
+use crate::cli::cluster_args::MemberFlag;
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -76,6 +78,26 @@ pub(super) struct AddArgs {
     pub(super) existing: ExistingArgs,
     #[command(flatten)]
     pub(super) common: CommonArgs,
+}
+
+impl AddArgs {
+    pub(super) fn for_repair(
+        request: &AddRequest,
+        call: &RepairCall<'_>,
+    ) -> Result<Self, CliError> {
+        Ok(Self {
+            nodes: request
+                .names
+                .iter()
+                .cloned()
+                .map(NewMember::Declared)
+                .collect(),
+            allow_two: request.allow_two,
+            wait: call.wait(),
+            common: CommonArgs::for_repair(call),
+            ..call.defaults()?
+        })
+    }
 }
 
 /// A member as the command line names it.
@@ -190,7 +212,7 @@ type Undeclared = Option<(PathBuf, Vec<MemberSpec>)>;
 
 /// Loads the cluster, together with the hosts that were named with their addresses.
 fn load(args: &AddArgs, session: &Session) -> Result<(ClusterSpec, Undeclared), CliError> {
-    let mut spec = cluster_source::load_offline(session, &args.common.cluster)?;
+    let mut spec = cluster_source::load_offline(session)?;
     let mut added = Vec::new();
     for node in &args.nodes {
         let NewMember::WithAddress(flag) = node else {
@@ -215,7 +237,7 @@ fn load(args: &AddArgs, session: &Session) -> Result<(ClusterSpec, Undeclared), 
         return Ok((spec, None));
     }
     let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
-    let spec = cluster_source::with_flags(spec, &ClusterArgs::default())?;
+    let spec = cluster_source::checked(Ok(spec))?;
     Ok((spec, Some((std::path::absolute(file.path)?, added))))
 }
 

@@ -13,7 +13,7 @@ use etcdha_workflow::request::{ChangeRequest, MemberAddRequest, MemberRemoveRequ
 use super::remove::RemovalFlags;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
 use crate::cli::change::{StateArgs, backups, receipts};
-use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::CliError;
 use crate::cli::{etcd, secrets};
 
@@ -28,8 +28,17 @@ pub(in crate::cli) struct CommonArgs {
     pub(in crate::cli) etcd: EtcdArgs,
     #[command(flatten)]
     pub(in crate::cli) kubernetes: KubeconfigArgs,
-    #[command(flatten)]
-    pub(in crate::cli) cluster: ClusterArgs,
+}
+
+impl CommonArgs {
+    pub(super) fn for_repair(call: &RepairCall<'_>) -> Self {
+        Self {
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+            etcd: call.shared.etcd.clone(),
+            kubernetes: call.shared.kubernetes.clone(),
+        }
+    }
 }
 
 impl CommonArgs {
@@ -64,6 +73,7 @@ impl CommonArgs {
         &self,
         spec: &Cluster,
         how: &RemovalFlags,
+        wait: Duration,
     ) -> MemberRemoveRequest {
         let request = RemoveRequest {
             keep_apiservers: how.keep_apiservers,
@@ -71,7 +81,7 @@ impl CommonArgs {
         };
         ChangeRequest {
             allow_quorum_risk: how.allow_quorum_risk,
-            ..self.request(spec, how.stop_wait, request)
+            ..self.request(spec, wait, request)
         }
     }
 }

@@ -6,16 +6,17 @@ mod list;
 mod phases;
 mod remove;
 mod replace;
-mod resize;
 mod roles;
 mod row;
 mod update;
 
+use crate::cli::doctor::RepairCall;
+use crate::cli::error::CliError;
 use clap::{Args, Subcommand};
 pub(super) use common::change_request;
 pub(super) use common::{CommonArgs, ExistingArgs, ProgramArgs};
+use etcdha_model::request::{Request, WorkflowRequest};
 pub(super) use remove::clean_hosts;
-pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};
 pub(super) use row::{address, json_member};
 
 use super::error::Outcome;
@@ -28,6 +29,31 @@ use super::session::Session;
 pub(super) struct MemberArgs {
     #[command(subcommand)]
     command: MemberCommand,
+}
+
+impl MemberArgs {
+    pub(super) fn for_repair(request: &Request, call: &RepairCall<'_>) -> Result<Self, CliError> {
+        let command = match request {
+            Request::Add(add) => MemberCommand::Add(add::AddArgs::for_repair(add, call)?.into()),
+            Request::Promote(promote) => {
+                MemberCommand::Promote(roles::PromoteArgs::for_repair(promote, call).into())
+            }
+            Request::Remove(remove) => {
+                MemberCommand::Remove(remove::RemoveArgs::for_repair(remove, call).into())
+            }
+            Request::Replace { old, new } => {
+                MemberCommand::Replace(replace::ReplaceArgs::for_repair(old, new, call)?.into())
+            }
+            Request::Restart { names } => {
+                MemberCommand::Restart(restart::RestartArgs::for_repair(names, call).into())
+            }
+            Request::Workflow(WorkflowRequest::UpdateMember { name, .. }) => {
+                MemberCommand::Update(update::UpdateArgs::for_repair(name, call)?.into())
+            }
+            _ => return Err(call.unsupported()),
+        };
+        Ok(Self { command })
+    }
 }
 
 #[derive(Debug, Subcommand)]

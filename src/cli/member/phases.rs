@@ -8,7 +8,7 @@ use etcdha_workflow::{Cluster, ObserveError};
 
 use super::common::CommonArgs;
 use super::{add, remove};
-use crate::cli::change::{Change, Changed, Scope, checking, nothing_to_do};
+use crate::cli::change::{Change, Changed, Scope, checking};
 use crate::cli::error::CliError;
 use crate::cli::etcd;
 use crate::cli::output::Output;
@@ -29,9 +29,6 @@ pub(in crate::cli) fn run(
     block_on(async {
         let planned = checking("checking the cluster and the hosts", output, plan(&access)).await;
         let planned = planned.map_err(etcd::observe_error)?;
-        if planned.is_unneeded() {
-            return nothing_to_do(&planned.plan.headline, output).map(|_| Vec::new());
-        }
         let change = Change::new(
             planned.plan.clone(),
             common.change,

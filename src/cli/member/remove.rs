@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::AvailabilityReport;
+use etcdha_model::request::RemoveRequest;
 use etcdha_model::request::{Query, Request};
 use etcdha_model::{NodeName, counted};
 use etcdha_planner::commands::remove::{COMMAND, RemoveSummary};
@@ -17,6 +18,7 @@ use super::common::CommonArgs;
 use super::phases;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::cluster_source;
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -38,17 +40,37 @@ use crate::cli::session::Session;
 /// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-#[command(mut_arg("stop_wait", |flag| flag.long("wait").alias("stop-wait").env("ETCDHA_STOP_WAIT").hide(false)))]
 pub(super) struct RemoveArgs {
     /// The member: its node in the cluster file, its own name, or its id as member list shows it
     #[arg(value_name = "NODE")]
     pub(super) who: String,
+
+    /// How long to wait for the member's etcd to stop, and for each apiserver to be ready
+    #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait, help_heading = "Behaviour")]
+    pub(super) wait: Duration,
 
     #[command(flatten)]
     pub(super) how: RemovalFlags,
     #[command(flatten)]
     pub(super) common: CommonArgs,
 }
+
+impl RemoveArgs {
+    pub(super) fn for_repair(request: &RemoveRequest, call: &RepairCall<'_>) -> Self {
+        Self {
+            who: request.who.clone(),
+            how: RemovalFlags {
+                allow_quorum_risk: call.allow_quorum_risk,
+                keep_apiservers: request.keep_apiservers,
+            },
+            wait: call.wait(),
+            common: CommonArgs::for_repair(call),
+        }
+    }
+}
+
+/// How long other commands wait for a removed member's etcd to stop.
+pub(super) const STOP_WAIT: Duration = Duration::from_secs(180);
 
 /// How a member is removed.
 #[derive(Args, Clone, Debug)]
@@ -60,11 +82,6 @@ pub(in crate::cli) struct RemovalFlags {
     /// Don't repoint the kube-apiservers that use the member
     #[arg(long, help_heading = "Behaviour")]
     pub(super) keep_apiservers: bool,
-
-    /// How long to wait for the member's etcd to stop, and for each apiserver to be ready
-    #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
-        hide = true, help_heading = "Behaviour")]
-    pub(super) stop_wait: Duration,
 }
 
 /// The result of removing a member.
@@ -137,12 +154,21 @@ pub(super) fn clean_later(summary: &RemoveSummary) -> Option<String> {
 }
 
 pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster_source::load(session, &args.common.cluster)?;
-    let mut removal = args.common.removal(&spec, &args.how).for_member(&args.who);
+    let spec = cluster_source::load(session)?;
+    let mut removal = args.common.removal(&spec, &args.how, args.wait);
     // A repair removes a member only to add it again, so its host keeps its keys and jobs.
     removal.rejoins = session.run.is_by_doctor();
-    let phases = vec![Phase::Remove(removal)];
-    let targets = vec![args.who.clone()];
+    // The receipt of an earlier release may have several members to remove.
+    let resumed = session
+        .run
+        .resumed_targets()
+        .filter(|it| it.contains(&args.who));
+    let targets = resumed.map_or_else(|| vec![args.who.clone()], <[String]>::to_vec);
+    let phases = Vec::from_iter(
+        targets
+            .iter()
+            .map(|who| Phase::Remove(removal.for_member(who))),
+    );
     let plan = async |access: &_| MemberChange::plan(COMMAND, phases, targets, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }
@@ -160,9 +186,8 @@ pub(in crate::cli) fn clean_hosts(
     let how = RemovalFlags {
         allow_quorum_risk: false,
         keep_apiservers: false,
-        stop_wait: Duration::from_secs(180),
     };
-    let request = common.removal(spec, &how);
+    let request = common.removal(spec, &how, STOP_WAIT);
     let members = names
         .iter()
         .map(|name| Phase::Clean(request.for_member(name)));

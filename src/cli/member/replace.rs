@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_model::NodeName;
-use etcdha_workflow::member::resize::replace;
+use etcdha_workflow::member::replace::replace;
 
 use super::add::etcd_member;
 use super::common::{CommonArgs, ExistingArgs};
@@ -12,6 +12,8 @@ use super::phases;
 use super::remove::RemovalFlags;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::cluster_source;
+use crate::cli::doctor::RepairCall;
+use crate::cli::error::CliError;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -54,11 +56,33 @@ pub(super) struct ReplaceArgs {
     common: CommonArgs,
 }
 
+impl ReplaceArgs {
+    pub(super) fn for_repair(
+        old: &NodeName,
+        new: &NodeName,
+        call: &RepairCall<'_>,
+    ) -> Result<Self, CliError> {
+        Ok(Self {
+            who: old.clone(),
+            with: (new != old).then(|| new.clone()),
+            how: RemovalFlags {
+                allow_quorum_risk: call.allow_quorum_risk,
+                keep_apiservers: false,
+            },
+            existing: call.defaults()?,
+            wait: call.wait(),
+            common: CommonArgs::for_repair(call),
+        })
+    }
+}
+
 pub(super) fn run(args: &ReplaceArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster_source::load(session, &args.common.cluster)?;
+    let spec = cluster_source::load(session)?;
     let new = etcd_member(&spec, args.with.as_ref().unwrap_or(&args.who))?;
     let old = cluster_source::known_node(&args.who, &spec)?;
-    let remove = args.common.removal(&spec, &args.how);
+    let remove = args
+        .common
+        .removal(&spec, &args.how, super::remove::STOP_WAIT);
     let add = args.common.addition(&spec, &args.existing, args.wait)?;
     let plan = async |access: &_| replace((old, new), remove, add, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)

@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::change::{Change, Changed, Scope};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -81,6 +82,21 @@ pub(super) struct PromoteArgs {
     lint: LintArgs,
     #[command(flatten)]
     common: CommonArgs,
+}
+
+impl PromoteArgs {
+    pub(super) fn for_repair(request: &PromoteRequest, call: &RepairCall<'_>) -> Self {
+        Self {
+            who: request.who.clone(),
+            max_lag: request.max_lag,
+            allow_two: request.allow_two,
+            lint: LintArgs {
+                ignore_lint: request.ignore_lint.clone(),
+            },
+            wait: call.wait(),
+            common: CommonArgs::for_repair(call),
+        }
+    }
 }
 
 /// The result of a role change.
@@ -171,12 +187,10 @@ fn run(
     output: &Output,
 ) -> Outcome {
     // The leadership moves without a login, but a promotion reads the hosts and says so.
-    let spec = if args.cluster.member.is_empty() {
-        let found = cluster_source::load_without_login(&args.etcd, session)?;
-        cluster_source::connect(cluster_source::with_flags(found, &args.cluster)?, session)
-    } else {
-        cluster_source::load(session, &args.cluster)?
-    };
+    let spec = cluster_source::connect(
+        cluster_source::load_without_login(&args.etcd, session)?,
+        session,
+    );
     let access = etcd::access(&args.etcd, Some(&spec))?;
     block_on(async {
         let sources = Sources {

@@ -25,6 +25,7 @@ use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::change::{Change, Changed, Results, Scope};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -77,8 +78,21 @@ pub(super) struct UpdateArgs {
     common: CommonArgs,
 }
 
+impl UpdateArgs {
+    pub(super) fn for_repair(name: &NodeName, call: &RepairCall<'_>) -> Result<Self, CliError> {
+        Ok(Self {
+            node: name.clone(),
+            address: None,
+            allow_quorum_risk: call.allow_quorum_risk,
+            lint: call.defaults()?,
+            wait: call.wait(),
+            common: CommonArgs::for_repair(call),
+        })
+    }
+}
+
 pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = with_files_in_use(cluster_source::load(session, &args.common.cluster)?);
+    let spec = with_files_in_use(cluster_source::load(session)?);
     etcd_member(&spec, &args.node)?;
     session.run.fetch_receipts().map_err(receipt_error)?;
     // A recovery sets the members' files aside, so nothing else can be planned until it is done.
@@ -94,7 +108,7 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
     recover_all(moved, &args.common, args.wait, session, output).map_err(|error| {
         let error = error.fix(format!(
             "for the flags of a recovery, run it by itself first: {}",
-            WorkflowRequest::recover(&[])
+            WorkflowRequest::recover()
         ));
         if args.common.change.dry_run {
             error

@@ -163,7 +163,7 @@ fn clean_up(
     }
     let common = &args.common;
     let mut failed = Vec::new();
-    let cleaned = load(session, &common.cluster).and_then(|mut cluster| {
+    let cleaned = load(session).and_then(|mut cluster| {
         cluster.members.extend(undeclared);
         if !names.is_empty() {
             match clean_hosts(&cluster, &names, prepared.clone(), common, session, output) {

@@ -7,9 +7,11 @@ pub(super) mod packages;
 mod prepare;
 mod repair;
 
+use crate::cli::doctor::RepairCall;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use etcdha_model::request::{Request, SetupRequest};
 use etcdha_workflow::{node, ssh};
 
 use super::error::{CliError, Outcome};
@@ -22,6 +24,22 @@ use super::session::Session;
 pub(super) struct NodeArgs {
     #[command(subcommand)]
     command: NodeCommand,
+}
+
+impl NodeArgs {
+    pub(super) fn for_repair(request: &Request, call: &RepairCall<'_>) -> Result<Self, CliError> {
+        let command = match request {
+            Request::Repair(request) => {
+                NodeCommand::Repair(repair::RepairArgs::for_repair(request, call).into())
+            }
+            Request::Setup(SetupRequest::PrepareNodes {
+                names,
+                packages: None,
+            }) => NodeCommand::Prepare(prepare::PrepareArgs::for_repair(names, call)?),
+            _ => return Err(call.unsupported()),
+        };
+        Ok(Self { command })
+    }
 }
 
 #[derive(Debug, Subcommand)]

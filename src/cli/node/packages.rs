@@ -43,7 +43,6 @@ pub(in crate::cli) struct PackagesArgs {
         long,
         value_name = "FILE",
         conflicts_with = "file",
-        env = "ETCDHA_PACKAGES_OUT",
         help_heading = "Target"
     )]
     out: Option<PathBuf>,

@@ -11,6 +11,7 @@ use etcdha_workflow::packages;
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Results, Scope, StateArgs};
 use crate::cli::cluster_source::{connect, ensure_known_nodes, load_optional_offline, no_file};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -51,6 +52,17 @@ pub(super) struct PrepareArgs {
     change: ChangeArgs,
     #[command(flatten)]
     state: StateArgs,
+}
+
+impl PrepareArgs {
+    pub(super) fn for_repair(names: &[NodeName], call: &RepairCall<'_>) -> Result<Self, CliError> {
+        Ok(Self {
+            nodes: names.to_vec(),
+            packages: call.defaults()?,
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+        })
+    }
 }
 
 pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Outcome {

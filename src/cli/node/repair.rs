@@ -15,6 +15,7 @@ use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Results, Scope, StateArgs};
 use crate::cli::cluster_source::{self, ThisHost, ensure_known_nodes, file_or_this_host};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::etcd;
 use crate::cli::exit_code::ExitCode;
@@ -56,6 +57,19 @@ pub(super) struct RepairArgs {
     state: StateArgs,
     #[command(flatten)]
     etcd: EtcdArgs,
+}
+
+impl RepairArgs {
+    pub(super) fn for_repair(request: &RepairRequest, call: &RepairCall<'_>) -> Self {
+        Self {
+            nodes: request.names.clone(),
+            set_aside: request.set_aside,
+            wait: call.wait(),
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+            etcd: call.shared.etcd.clone(),
+        }
+    }
 }
 
 pub(super) fn run(args: &RepairArgs, session: &Session, output: &Output) -> Outcome {

@@ -66,19 +66,8 @@ pub(in crate::cli) struct WriteArgs {
     ca: Option<PathBuf>,
 
     /// One directory for all files, or - to print them [default: each file's path on the node]
-    #[arg(
-        long = "out",
-        alias = "dir",
-        env = "ETCDHA_DIR",
-        value_name = "DIR",
-        conflicts_with = "stdout",
-        help_heading = "Output"
-    )]
+    #[arg(long = "out", value_name = "DIR", help_heading = "Output")]
     dir: Option<PathBuf>,
-
-    /// The former spelling of --out -
-    #[arg(long, hide = true)]
-    stdout: bool,
 
     #[command(flatten)]
     change: ChangeArgs,
@@ -89,10 +78,10 @@ pub(in crate::cli) struct WriteArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Kind {
-    #[value(name = "static-pod", alias = "pod")]
+    #[value(name = "static-pod")]
     Pod,
     PrivilegedPod,
-    #[value(name = "systemd", alias = "unit")]
+    #[value(name = "systemd")]
     Unit,
     Hosts,
     Haproxy,
@@ -118,7 +107,7 @@ impl Kind {
 
 pub(in crate::cli) fn run(args: &WriteArgs, session: &Session, output: &Output) -> Outcome {
     let spec = load_optional(session)?.ok_or_else(no_file)?;
-    let prints = args.stdout || args.dir.as_deref().is_some_and(is_stdout);
+    let prints = args.dir.as_deref().is_some_and(is_stdout);
     let request = WriteRequest {
         spec: &spec,
         member: node(&spec, args.node.as_ref())?,

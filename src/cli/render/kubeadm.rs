@@ -13,7 +13,6 @@ use etcdha_workflow::kubeadm::config::{render_with_user_config, store_kubeadm_co
 use serde::Serialize;
 
 use crate::cli::args::is_stdout;
-use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -74,9 +73,6 @@ pub(in crate::cli) struct ConfigArgs {
     /// Overwrite an existing file that differs
     #[arg(long, requires = "out", help_heading = "Behaviour")]
     force: bool,
-
-    #[command(flatten)]
-    cluster: ClusterArgs,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -116,7 +112,7 @@ impl Report for ConfigReport {
 }
 
 pub(in crate::cli) fn run(args: &ConfigArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = load_offline(session, &args.cluster)?;
+    let spec = load_offline(session)?;
     let request = KubeadmRequest {
         spec: &spec,
         kind: args.kind.into(),

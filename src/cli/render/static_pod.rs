@@ -7,7 +7,6 @@ use etcdha_workflow::manifest::render::{render_pod, store_pod};
 
 use super::member::MemberChoice;
 use crate::cli::args::is_stdout;
-use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -42,13 +41,10 @@ pub(in crate::cli) struct EtcdArgs {
     /// Overwrite an existing file that differs
     #[arg(long, requires = "out", help_heading = "Behaviour")]
     force: bool,
-
-    #[command(flatten)]
-    cluster: ClusterArgs,
 }
 
 pub(in crate::cli) fn run(args: &EtcdArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = load_offline(session, &args.cluster)?;
+    let spec = load_offline(session)?;
     let request = args.choice.resolve(&spec, "render static-pod")?;
     let text =
         render_pod(&request, args.attempt).map_err(|error| CliError::usage(error.to_string()))?;

@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::member::MemberChoice;
 use crate::cli::args::is_stdout;
-use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -49,21 +48,12 @@ pub(in crate::cli) struct SystemdArgs {
     environment_file: Option<PathBuf>,
 
     /// Directory to write etcd.service and the environment file into, instead of printing
-    #[arg(
-        long = "out",
-        alias = "out-dir",
-        env = "ETCDHA_OUT_DIR",
-        value_name = "DIR",
-        help_heading = "Output"
-    )]
+    #[arg(long = "out", value_name = "DIR", help_heading = "Output")]
     out_dir: Option<PathBuf>,
 
     /// Overwrite existing files that differ
     #[arg(long, requires = "out_dir", help_heading = "Behaviour")]
     force: bool,
-
-    #[command(flatten)]
-    cluster: ClusterArgs,
 }
 
 struct UnitReport {
@@ -94,7 +84,7 @@ impl Report for UnitReport {
 }
 
 pub(in crate::cli) fn run(args: &SystemdArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = load_offline(session, &args.cluster)?;
+    let spec = load_offline(session)?;
     let member = args.choice.resolve(&spec, "render systemd")?;
     let name = member.member.name.to_string();
     let service = args.apply_to(spec.etcd.service.clone());

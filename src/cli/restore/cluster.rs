@@ -7,7 +7,6 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::Context;
 use etcdha_inventory::restoring::Restoring;
 use etcdha_inventory::{Fact, Inventory};
-use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
 use etcdha_planner::commands::restore::choice::ensure_same_moment;
 use etcdha_planner::commands::restore::cluster::{
@@ -22,9 +21,8 @@ use etcdha_workflow::restore::{Reported, wait_for_leases};
 use etcdha_workflow::{Cluster, Refusal};
 
 use super::cluster_report::ClusterRestoreReport;
-use super::remains::collect_remains;
 use super::request::{absolute, absolute_location};
-use super::{CommonArgs, read_with_progress, refused};
+use super::{RestoreClusterArgs, read_with_progress, refused};
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
@@ -35,73 +33,40 @@ use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::snapshot::backups::Backups;
 use crate::cli::snapshot::moment;
-use crate::cli::snapshot::selection::Purpose;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
-/// `snapshot restore --cluster` only ever replaces the data.
-pub(super) fn run_former_spelling(
-    args: &CommonArgs,
-    session: &Session,
-    output: &Output,
-) -> Outcome {
-    let Some(own) = cluster_source::read(session)? else {
-        let fix = format!(
-            "or take the one in an encrypted backup: {}",
-            WorkflowRequest::restore(
-                Backup {
-                    needs_identity: true,
-                    ..Backup::by_default()
-                },
-                &[]
-            )
-        );
-        return Err(cluster_source::no_file().fix(fix));
-    };
-    ensure_members_remain(&own.checked.spec, &args.without)?;
-    ensure_moment_is_same(args, Some(&own), session)?;
-    let (backups, source) = match args.source.open(Purpose::Restore, session, output) {
-        Ok(opened) => opened,
-        Err(open_error) => return open_error.end(output),
-    };
-    let spec = cluster_source::connect(own.checked.spec, session);
-    let inventory = collect_remains(&spec, &args.without, None, session)?;
-    replace_data(
-        args,
-        (spec, inventory),
-        (&backups, &source),
-        None,
-        session,
-        output,
-    )
-}
-
 /// Replaces the data with that of the backup. The plan repeats the `warning`.
 pub(super) fn replace_data(
-    args: &CommonArgs,
+    args: &RestoreClusterArgs,
     (spec, inventory): (Cluster, Inventory),
     (backups, source): (&Backups, &Source),
     warning: Option<String>,
     session: &Session,
     output: &Output,
 ) -> Outcome {
-    let is_newest = backups.is_directory && args.source.moment.is_empty();
+    let is_newest = backups.is_directory && args.common.source.moment.is_empty();
     let request = request(args, spec, source, is_newest)?;
-    let may_raise_bump = args.bump_revision.is_none();
+    let may_raise_bump = args.common.bump_revision.is_none();
     let mut restore = ClusterRestore::plan(request, inventory, may_raise_bump, &args.etcd, output)?;
     restore.planned.plan.notes.extend(warning);
     restore.moment = moment::document(source);
-    restore.apply(args.change, session, output)
+    restore.apply(args.common.change, session, output)
 }
 
 /// Refuses to continue an interrupted restore with a time such as `10 minutes ago`, which has moved on
 /// since, perhaps beyond the mistake.
 pub(super) fn ensure_moment_is_same(
-    args: &CommonArgs,
+    args: &RestoreClusterArgs,
     own: Option<&ClusterFile>,
     session: &Session,
 ) -> Result<(), CliError> {
-    let is_relative = args.source.moment.at.is_some_and(|typed| typed.is_relative);
+    let is_relative = args
+        .common
+        .source
+        .moment
+        .at
+        .is_some_and(|typed| typed.is_relative);
     let Some(file) = own.filter(|_| is_relative) else {
         return Ok(());
     };
@@ -301,7 +266,7 @@ pub(in crate::cli) fn ensure_members_remain(
 }
 
 fn request(
-    args: &CommonArgs,
+    args: &RestoreClusterArgs,
     spec: Cluster,
     source: &Source,
     is_newest: bool,
@@ -314,9 +279,9 @@ fn request(
         backup: source.details(is_newest),
         from_other_cluster: args.from_other_cluster,
         without: args.without.clone(),
-        bump: args.bump()?,
-        skip_hash_check: args.skip_hash_check,
-        allow_newer: args.allow_newer,
+        bump: args.common.bump()?,
+        skip_hash_check: args.common.skip_hash_check,
+        allow_newer: args.common.allow_newer,
         replace_running: args.replace_running,
         last_writes: None,
         wait_seconds: args.wait.as_secs(),
@@ -325,7 +290,7 @@ fn request(
         request,
         opened: Some(source.file.clone()),
         kubeconfig,
-        backup_dir: backups(&args.state.dir()),
+        backup_dir: backups(&args.common.state.dir()),
         spec,
     })
 }

@@ -47,12 +47,12 @@ pub(in crate::cli) fn restore_cluster(
     common.ensure_bump()?;
     let own = cluster_source::read(session)?;
     if let Some(own) = &own {
-        ensure_members_remain(&own.checked.spec, &common.without)?;
+        ensure_members_remain(&own.checked.spec, &args.without)?;
     } else if !common.source.has_identity() {
         let fix = "or take the one in an encrypted backup: --identity FILE";
         return Err(cluster_source::no_file().fix(fix));
     }
-    ensure_moment_is_same(common, own.as_ref(), session)?;
+    ensure_moment_is_same(args, own.as_ref(), session)?;
     let mut backup = Backup::new(&common.source, args.files_from.as_ref(), session, output);
     let goal = goal(args, &mut backup)?;
     // A backup that is going to be needed is checked before any host is read.
@@ -63,24 +63,24 @@ pub(in crate::cli) fn restore_cluster(
     }
     let file = cluster_file(args, own, &mut backup)?;
     let declared = cluster_source::connect(file.file.checked.spec.clone(), session);
-    ensure_members_remain(&declared, &common.without)?;
+    ensure_members_remain(&declared, &args.without)?;
     session.run.fetch_receipts().map_err(receipt_error)?;
     let unfinished = session.run.unfinished();
     let intent = Intent {
         goal,
-        without: common.without.clone(),
-        replace_running: common.replace_running,
+        without: args.without.clone(),
+        replace_running: args.replace_running,
         unfinished: unfinished.and_then(|it| Procedure::of_plan(&it.receipt.plan.command)),
     };
     // The certificates for etcd may be among what is lost.
     let access = intent
         .needs_quorum_state()
-        .then(|| etcd::access(&common.etcd, Some(&declared)));
+        .then(|| etcd::access(&args.etcd, Some(&declared)));
     let (access, no_access) = match access.transpose() {
         Ok(access) => (access, None),
         Err(error) => (None, Some(error)),
     };
-    let inventory = collect_remains(&declared, &common.without, access.as_ref(), session)?;
+    let inventory = collect_remains(&declared, &args.without, access.as_ref(), session)?;
     let choice = choose(&inventory, &intent).map_err(|refusal| {
         let refusal = CliError::refusal(refusal);
         match no_access {
@@ -109,8 +109,8 @@ pub(in crate::cli) fn restore_cluster(
 
 fn goal(args: &RestoreClusterArgs, backup: &mut Backup<'_>) -> Result<Goal, CliError> {
     let common = &args.common;
-    let asks_for_backup = common.replace_running
-        || common.from_other_cluster
+    let asks_for_backup = args.replace_running
+        || args.from_other_cluster
         || common.bump_revision.is_some()
         || !common.source.moment.is_empty()
         || args.rebuild.names_hosts();
@@ -150,17 +150,17 @@ impl Restore<'_> {
     }
 
     fn recover(mut self, without: Vec<NodeName>) -> Outcome {
-        let (common, output) = (&self.args.common, self.output);
+        let (args, common, output) = (self.args, &self.args.common, self.output);
         output.note("No quorum has answered, and the disks may have later writes than the backup.");
         let request = ForRestore {
             spec: self.declared.clone(),
             without,
             backups: self.backup.list()?,
-            wait: common.wait,
-            kubeconfig: common.kubeconfig.clone(),
+            wait: args.wait,
+            kubeconfig: args.kubeconfig.clone(),
             change: common.change,
             state: common.state.clone(),
-            etcd: common.etcd.clone(),
+            etcd: args.etcd.clone(),
         };
         match recover_for_restore(request, self.session, output) {
             Err(error) if error.is_refusal(RefusalId::NothingLeft) => {
@@ -173,7 +173,7 @@ impl Restore<'_> {
             Err(error) if error.is_refused_before_any_change() => Err(error.fix(format!(
                 "if that advice names a flag which restore lacks, run {} with it; to go back \
                      to the backup instead, add --replace-running",
-                WorkflowRequest::recover(&[])
+                WorkflowRequest::recover()
             ))),
             outcome => outcome,
         }
@@ -206,14 +206,7 @@ impl Restore<'_> {
         }
         let backup = (self.backup.find()?, &source);
         let hosts = (self.declared, self.inventory);
-        cluster::replace_data(
-            &self.args.common,
-            hosts,
-            backup,
-            warning,
-            self.session,
-            self.output,
-        )
+        cluster::replace_data(self.args, hosts, backup, warning, self.session, self.output)
     }
 }
 

@@ -15,7 +15,7 @@ use etcdha_workflow::restore::lost_files::{self, PlannedRepair};
 use serde::Serialize;
 
 use super::dispatch::Restore;
-use super::{CommonArgs, origin};
+use super::{RestoreClusterArgs, origin};
 use crate::cli::change::{Change, Changed, Scope, ensure_unlocked};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
@@ -27,7 +27,7 @@ use crate::cli::{apply, etcd};
 
 /// Puts lost files back.
 pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
-    let (args, session, output) = (&restore.args.common, restore.session, restore.output);
+    let (args, session, output) = (restore.args, restore.session, restore.output);
     let path = &restore.file.file.path;
     let request = apply::request_for(restore.remaining(), path, &args.etcd, args.wait, session)?;
     let is_own = |it: &&Receipt| it.plan.command == COMMAND;
@@ -54,7 +54,7 @@ pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
         .as_ref()
         .and_then(|it| it.retired_keys_warning(&request.spec, &session.run));
     let scope = Scope::cluster(&request.spec);
-    ensure_unlocked(&session.run, &scope, args.change)?;
+    ensure_unlocked(&session.run, &scope, args.common.change)?;
     let repair = RepairRequest {
         spec: request.spec.spec.clone(),
         losses,
@@ -79,7 +79,7 @@ pub(super) fn run(mut restore: Restore<'_>) -> Outcome {
 async fn apply_and_report(
     planned: PlannedRepair,
     scope: Scope,
-    args: &CommonArgs,
+    args: &RestoreClusterArgs,
     session: &Session,
     output: &Output,
 ) -> Outcome {
@@ -89,7 +89,12 @@ async fn apply_and_report(
     let members = repair.members();
     let mut remaining = repair.problems();
     let quorum_problem = repair.quorum_problem();
-    let change = Change::new(planned.plan.clone(), args.change, &session.run, scope);
+    let change = Change::new(
+        planned.plan.clone(),
+        args.common.change,
+        &session.run,
+        scope,
+    );
     let change = change.shown_by_phase(session).with_targets(Vec::new());
     let changed = change.run_phases(output, async |active, events| {
         planned.apply(active, events).await

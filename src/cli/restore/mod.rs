@@ -14,7 +14,7 @@ mod request;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{Arg, Args};
+use clap::Args;
 use etcdha_engine::Context;
 use etcdha_inventory::restoring::MemberTarget;
 use etcdha_model::{EtcdVersion, NodeName, PeerUrl, SnapshotLocation};
@@ -30,6 +30,7 @@ use self::request::absolute_location;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -65,19 +66,8 @@ use crate::cli::snapshot::store_args::read_location_parser;
 /// Exit codes: 0 restored, now or before; 1 failed and rolled back; 3 refused; 5 the snapshot is
 /// damaged
 #[derive(Args, Debug)]
-#[command(verbatim_doc_comment, mut_args(hide_flags_for_clusters))]
+#[command(verbatim_doc_comment)]
 pub(super) struct RestoreArgs {
-    /// The former spelling of `etcdha restore`
-    #[arg(
-        long,
-        conflicts_with_all = [
-            "name", "initial_cluster", "initial_cluster_token", "initial_advertise_peer_urls",
-            "data_dir", "wal_dir", "owner", "etcd_version",
-        ],
-        hide = true
-    )]
-    cluster: bool,
-
     #[command(flatten)]
     common: CommonArgs,
 
@@ -135,20 +125,6 @@ struct CommonArgs {
     #[command(flatten)]
     source: SourceArgs,
 
-    /// Members that are lost for good, comma-separated; the new cluster won't have them
-    #[arg(
-        long,
-        value_name = "NAME",
-        value_delimiter = ',',
-        help_heading = "Target"
-    )]
-    without: Vec<NodeName>,
-
-    /// Kubeconfig of an administrator [default: the nodes'
-    /// /etc/kubernetes/admin.conf]
-    #[arg(long, value_name = "FILE", help_heading = "Target")]
-    kubeconfig: Option<PathBuf>,
-
     /// Increase the revision by N and mark all earlier ones as compacted, so that watches fail and
     /// clients list again. For a single member, 0 keeps the revision [default: 1000000000]
     #[arg(long, value_name = "N", help_heading = "Behaviour")]
@@ -177,26 +153,10 @@ struct CommonArgs {
     #[arg(long, help_heading = "Behaviour")]
     allow_newer: bool,
 
-    /// Replace a cluster that still has a quorum; everything written since the snapshot is lost
-    #[arg(long, alias = "replace-living", help_heading = "Behaviour")]
-    replace_running: bool,
-
-    /// Accept the data of another cluster, or data from a time with other Kubernetes CAs
-    #[arg(long, help_heading = "Behaviour")]
-    from_other_cluster: bool,
-
-    /// How long to wait for programs to stop, for members to serve and for each
-    /// apiserver
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_wait,
-        help_heading = "Behaviour")]
-    wait: Duration,
-
     #[command(flatten)]
     change: ChangeArgs,
     #[command(flatten)]
     state: StateArgs,
-    #[command(flatten)]
-    etcd: EtcdArgs,
 }
 
 impl CommonArgs {
@@ -216,17 +176,6 @@ impl CommonArgs {
             return Err(CliError::usage(what).found("0").expected("1 or more"));
         }
         Ok(())
-    }
-}
-
-/// Hides the flags that `snapshot restore` only takes together with `--cluster`.
-fn hide_flags_for_clusters(flag: Arg) -> Arg {
-    match flag.get_id().as_str() {
-        "without" | "replace_running" | "from_other_cluster" => flag.hide(true).requires("cluster"),
-        "kubeconfig" | "wait" | "endpoints" | "cacert" | "cert" | "key" | "user" | "timeout" => {
-            flag.hide(true)
-        }
-        _ => flag,
     }
 }
 
@@ -260,6 +209,37 @@ pub(in crate::cli) struct RestoreClusterArgs {
     #[command(flatten)]
     common: CommonArgs,
 
+    /// Members that are lost for good, comma-separated; the new cluster won't have them
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_delimiter = ',',
+        help_heading = "Target"
+    )]
+    without: Vec<NodeName>,
+
+    /// Kubeconfig of an administrator [default: the nodes'
+    /// /etc/kubernetes/admin.conf]
+    #[arg(long, value_name = "FILE", help_heading = "Target")]
+    kubeconfig: Option<PathBuf>,
+
+    /// Replace a cluster that still has a quorum; everything written since the snapshot is lost
+    #[arg(long, help_heading = "Behaviour")]
+    replace_running: bool,
+
+    /// Accept the data of another cluster, or data from a time with other Kubernetes CAs
+    #[arg(long, help_heading = "Behaviour")]
+    from_other_cluster: bool,
+
+    /// How long to wait for programs to stop, for members to serve and for each
+    /// apiserver
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_wait,
+        help_heading = "Behaviour")]
+    wait: Duration,
+
+    #[command(flatten)]
+    etcd: EtcdArgs,
+
     /// Only put back files that masters or etcd's hosts have lost, and never touch the data; FILE is
     /// needed only if no other host has them
     #[arg(
@@ -277,11 +257,26 @@ pub(in crate::cli) struct RestoreClusterArgs {
     rebuild: rebuild::RebuildArgs,
 }
 
-pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
-    if args.cluster {
-        args.common.ensure_bump()?;
-        return cluster::run_former_spelling(&args.common, session, output);
+impl RestoreClusterArgs {
+    pub(in crate::cli) fn for_repair(call: &RepairCall<'_>) -> Result<Self, CliError> {
+        let common = CommonArgs {
+            source: SourceArgs::for_repair(call)?,
+            change: call.shared.change,
+            state: call.shared.state.clone(),
+            ..call.defaults()?
+        };
+        Ok(Self {
+            common,
+            files_only: true,
+            kubeconfig: call.shared.kubernetes.kubeconfig.clone(),
+            wait: call.wait(),
+            etcd: call.shared.etcd.clone(),
+            ..call.defaults()?
+        })
     }
+}
+
+pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
     let mut request = args.request(session, output)?;
     let source = match args.common.source.open(Purpose::Snapshot, session, output) {
         Ok((_, source)) => source,

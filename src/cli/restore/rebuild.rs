@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::backup::Files;
 use super::dispatch::Restore;
 use super::request::absolute_location;
-use super::{CommonArgs, origin, refused};
+use super::{RestoreClusterArgs, origin, refused};
 use crate::cli::apply::request_for;
 use crate::cli::change::{Change, Changed, Scope, checking, ensure_unlocked, is_reviewed};
 use crate::cli::cluster_args::MemberFlag;
@@ -79,7 +79,7 @@ pub(super) fn run(
     (source, files): (&Source, Files),
     warning: Option<String>,
 ) -> Outcome {
-    let (args, rebuilding) = (&restore.args.common, &restore.args.rebuild);
+    let (args, rebuilding) = (restore.args, &restore.args.rebuild);
     let (session, output, path) = (restore.session, restore.output, &restore.file.file.path);
     let data = (!lost.keeps_data()).then_some(source);
     let origin = origin::judge(&restore, &files.opened, data)?;
@@ -89,7 +89,7 @@ pub(super) fn run(
     request
         .ignored_checks
         .clone_from(&rebuilding.ignore_preflight_errors);
-    request.is_reviewed = is_reviewed(args.change, output);
+    request.is_reviewed = is_reviewed(args.common.change, output);
     // Two members are better than none, and the report names the risk.
     request.add.allow_two = true;
     let warnings = Vec::from_iter(
@@ -106,8 +106,8 @@ pub(super) fn run(
         details: source.details(false),
         backup: Arc::new(files.opened),
         has_other_files: files.are_of_other_snapshot,
-        skip_hash_check: args.skip_hash_check,
-        allow_newer: args.allow_newer,
+        skip_hash_check: args.common.skip_hash_check,
+        allow_newer: args.common.allow_newer,
         wait_seconds: request.add.wait_seconds,
         old_master: None,
         ca_place: None,
@@ -128,12 +128,12 @@ async fn plan_and_apply(
     request: RebuildRequest,
     (origin, warnings): (Result<String, Refusal>, Vec<String>),
     source: &Source,
-    args: &CommonArgs,
+    args: &RestoreClusterArgs,
     session: &Session,
     output: &Output,
 ) -> Outcome {
     let scope = Scope::cluster(&apply.spec).and("frontend").and("nodes");
-    ensure_unlocked(&session.run, &scope, args.change)?;
+    ensure_unlocked(&session.run, &scope, args.common.change)?;
     let snapshot = request.snapshot.display().to_string();
     let planning = rebuild::plan(apply, request, source.file.clone());
     let planned = checking("checking the backup and the hosts", output, planning).await;
@@ -147,7 +147,12 @@ async fn plan_and_apply(
     }
     let (spec, first_revision) = (planned.spec.clone(), planned.first_revision);
     let snapshot = (!planned.keeps_data).then_some(snapshot);
-    let change = Change::new(planned.plan.clone(), args.change, &session.run, scope);
+    let change = Change::new(
+        planned.plan.clone(),
+        args.common.change,
+        &session.run,
+        scope,
+    );
     let change = change.shown_by_phase(session).with_targets(Vec::new());
     let changed = change.run_phases(output, async |active, events| {
         planned.apply(active, events).await

@@ -51,7 +51,7 @@ fn warn_of_other_urls(
             "{name} advertises {}, which the restored data will not list: name every member's \
              peer URLs in --initial-cluster, or use {}",
             stated.join(","),
-            WorkflowRequest::restore(Backup::by_default(), &[])
+            WorkflowRequest::restore(Backup::by_default())
         ));
     }
 }

@@ -195,7 +195,10 @@ pub(super) fn started_empty(lost: &Evidence) -> String {
         "the cluster has lost its data and has started empty since the snapshot of {} (revision \
          {revision}); to get that data back: {}",
         time(lost.time.unwrap_or_default()),
-        WorkflowRequest::restore(Backup::by_default(), &["--before-empty-start"])
+        WorkflowRequest::restore_at(
+            Backup::by_default(),
+            etcdha_model::request::RestoreMoment::BeforeEmptyStart
+        )
     )
 }
 

@@ -5,7 +5,6 @@ pub(super) mod backups;
 mod before_delete;
 mod drill;
 mod extract;
-mod hashkv;
 mod inspect;
 mod intact;
 pub(super) mod keygen;
@@ -25,6 +24,7 @@ pub(super) mod store_args;
 mod total_loss;
 mod verify;
 
+use crate::cli::doctor::RepairCall;
 pub(super) use automatic::AutomaticSave;
 pub(super) use backups::{USUAL_DIRECTORY, list_declared_stores};
 use clap::{Args, Subcommand};
@@ -53,11 +53,20 @@ pub(super) struct SnapshotArgs {
     command: SnapshotCommand,
 }
 
+impl SnapshotArgs {
+    pub(super) fn for_repair(call: &RepairCall<'_>) -> Result<Self, CliError> {
+        Ok(Self {
+            command: SnapshotCommand::Schedule(schedule::ScheduleArgs::for_repair(call)?),
+        })
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum SnapshotCommand {
     Save(Box<save::SaveArgs>),
     Keygen(keygen::KeygenArgs),
     List(list::ListArgs),
+    Status(status::StatusArgs),
     Inspect(inspect::InspectArgs),
     Verify(verify::VerifyArgs),
     Drill(Box<drill::DrillArgs>),
@@ -65,19 +74,12 @@ enum SnapshotCommand {
     Prune(prune::PruneArgs),
     Schedule(schedule::ScheduleArgs),
     Restore(Box<restore::RestoreArgs>),
-    /// Now: etcdha snapshot verify
-    #[command(hide = true)]
-    Hashkv(hashkv::HashkvArgs),
-    /// Now: etcdha snapshot inspect
-    #[command(hide = true)]
-    Status(status::StatusArgs),
 }
 
 pub(super) fn run(args: &SnapshotArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
         SnapshotCommand::Drill(args) => drill::run(args, session, output),
         SnapshotCommand::Extract(args) => extract::run(args, session, output),
-        SnapshotCommand::Hashkv(args) => hashkv::run(args, session, output),
         SnapshotCommand::Inspect(args) => inspect::run(args, session, output),
         SnapshotCommand::Keygen(args) => keygen::run(args, output),
         SnapshotCommand::List(args) => list::run(args, session, output),

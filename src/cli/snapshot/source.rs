@@ -14,6 +14,7 @@ use super::backups::Backups;
 use super::moment_args::MomentArgs;
 use super::selection::{self, Purpose};
 use super::store_args::{self, StoreArgs};
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::CliError;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Progress, bytes, sanitize};
@@ -35,6 +36,16 @@ pub(in crate::cli) struct SourceArgs {
     unpack: UnpackArgs,
     #[command(flatten)]
     store: StoreArgs,
+}
+
+impl SourceArgs {
+    pub(in crate::cli) fn for_repair(call: &RepairCall<'_>) -> Result<Self, CliError> {
+        let mut args: Self = call.defaults()?;
+        if let Some((location, identity)) = call.shared.backup.clone() {
+            (args.file, args.unpack.identity) = (Some(location), Some(identity));
+        }
+        Ok(args)
+    }
 }
 
 /// Flags for reading a compressed or encrypted snapshot.

@@ -13,7 +13,6 @@ use etcdha_planner::commands::restore::snapshot_notes::{
 };
 use serde::Serialize;
 
-use super::hashkv;
 use super::selection::Purpose;
 use super::source::SourceArgs;
 use super::total_loss::Verdict;
@@ -75,6 +74,16 @@ impl VerifyReport {
     }
 }
 
+fn hash_kv_document(found: &etcdha_formats::snapshot::HashKv) -> v1::SnapshotHashKv {
+    v1::SnapshotHashKv {
+        hash: found.hash,
+        hash_revision: found.revision,
+        compact_revision: found.compact_revision,
+        current_revision: found.current_revision,
+        live_keys: found.live_keys,
+    }
+}
+
 impl Report for VerifyReport {
     const KIND: &'static str = "SnapshotVerification";
 
@@ -90,7 +99,7 @@ impl Report for VerifyReport {
             file_bytes: found.file_bytes,
             sha256: found.sha256.as_ref().map(|sum| hex(sum)),
             revision: hash_kv.map(|hash_kv| hash_kv.current_revision),
-            hash_kv: hash_kv.map(hashkv::document),
+            hash_kv: hash_kv.map(hash_kv_document),
             storage_version: contents.map(|contents| contents.meta.version().to_string()),
             cluster_version: contents.and_then(|contents| contents.cluster_version.clone()),
             entries: contents.map(|contents| contents.entries),

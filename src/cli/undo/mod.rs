@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use etcdha_engine::{Context, Journal, ReceiptError, RolledBack, load_trusted_receipt, roll_back};
 use etcdha_host::machine;
+use etcdha_model::RefusalId;
 use etcdha_model::request::{Query, WorkflowRequest};
-use etcdha_model::{RefusalId, shell_word};
 use etcdha_steps::{Action, ClusterRecord, Receipt, Target};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::files::operator_node;
@@ -27,7 +27,7 @@ use report::UndoPlan;
 
 use super::args::{ChangeArgs, EtcdArgs};
 use super::change::{self, ChangeResult, InterruptGuard, Scope, StateArgs, StepEvents};
-use super::cluster_args::ClusterArgs;
+use super::cluster_args::RecordedCluster;
 use super::cluster_source;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
@@ -59,8 +59,6 @@ pub(super) struct UndoArgs {
     state: StateArgs,
     #[command(flatten)]
     etcd: EtcdArgs,
-    #[command(flatten)]
-    cluster: ClusterArgs,
 }
 
 /// A receipt and its cluster.
@@ -213,8 +211,13 @@ fn run_rollback(
 
 /// Finds the named receipt, or this cluster's latest one that is still in effect.
 fn find(args: &UndoArgs, session: &Session, output: &Output) -> Result<Option<Subject>, CliError> {
-    let Declared { spec, file_error } = declared(args, session)?;
-    let cluster = spec.as_deref().map(ClusterRecord::of);
+    // Not every plan needs the cluster file, so an error in it is reported only later.
+    let file = cluster_source::load_optional(session);
+    let cluster = file
+        .as_ref()
+        .ok()
+        .and_then(Option::as_deref)
+        .map(ClusterRecord::of);
     let found = match &args.receipt {
         Some(path) => {
             let receipt = load(path)?;
@@ -239,49 +242,32 @@ fn find(args: &UndoArgs, session: &Session, output: &Output) -> Result<Option<Su
         }
     };
     let Some(found) = found else { return Ok(None) };
-    if let Some(file_error) = file_error.filter(|_| needs_file(&found.receipt)) {
-        return Err(file_error);
-    }
-    let spec = match spec {
-        None if !is_all_local(&found.receipt) => Some(this_host(&found, session)?),
-        spec => spec,
+    let recorded = RecordedCluster::of(&found.receipt)?;
+    let names_members = recorded
+        .as_ref()
+        .is_some_and(|it| !it.flags.nodes.member.is_empty());
+    let file = match file {
+        Err(error) if !names_members && needs_file(&found.receipt) => return Err(error),
+        file => file.ok().flatten(),
+    };
+    let spec = match (file, recorded) {
+        (file, Some(recorded)) if file.is_some() || names_members => {
+            let spec = cluster_source::or_flags(file.map(|it| it.spec), &recorded.flags)?;
+            Some(cluster_source::connect(spec, session))
+        }
+        (None, _) if !is_all_local(&found.receipt) => Some(this_host(&found, session)?),
+        (file, _) => file,
     };
     Ok(Some(Subject { found, spec }))
 }
 
 /// Reads the cluster from this host, as the command did if neither a file nor flags named its hosts.
 fn this_host(found: &FoundReceipt, session: &Session) -> Result<Cluster, CliError> {
-    if let Some(flags) = member_flags(&found.receipt) {
-        let error = CliError::usage("the plan was made for hosts that were named in flags");
-        return Err(error.fix(format!(
-            "name them again: {} {flags}",
-            WorkflowRequest::Undo
-        )));
-    }
     let spec = cluster_source::file_or_this_host(session, cluster_source::ThisHost::OnlyMember)?;
     if let Owner::Other(other) = owner(&found.receipt, &ClusterRecord::of(&spec)) {
         return Err(other_cluster_error(&found.path, &other));
     }
     Ok(cluster_source::connect(spec, session))
-}
-
-/// Returns the `--member` and `--member-root` flags of a receipt's command, quoted for the shell,
-/// or `None` if it had no `--member`.
-fn member_flags(receipt: &Receipt) -> Option<String> {
-    let mut flags = Vec::new();
-    let mut words = receipt.arguments.iter();
-    while let Some(word) = words.next() {
-        let (name, value) = match word.split_once('=') {
-            Some((name, value)) if name.starts_with("--") => (name, Some(value)),
-            _ => (word.as_str(), None),
-        };
-        if matches!(name, "--member" | "--member-root") {
-            let value = value.or_else(|| words.next().map(String::as_str));
-            flags.extend(value.map(|value| format!("{name} {}", shell_word(value))));
-        }
-    }
-    let names_member = flags.iter().any(|flag| flag.starts_with("--member "));
-    names_member.then(|| flags.join(" "))
 }
 
 /// True if only the operator's own directories were changed.
@@ -290,11 +276,8 @@ fn is_all_local(receipt: &Receipt) -> bool {
 }
 
 /// True if undoing the plan requires the cluster file, to locate the hosts or to check which
-/// cluster a receipt from another directory belongs to. A plan made from flags needs neither.
+/// cluster a receipt from another directory belongs to.
 fn needs_file(receipt: &Receipt) -> bool {
-    if member_flags(receipt).is_some() {
-        return false;
-    }
     let is_from_here = std::env::current_dir().is_ok_and(|here| here == receipt.directory);
     !is_all_local(receipt) || (receipt.cluster.is_some() && !is_from_here)
 }
@@ -333,37 +316,6 @@ pub(super) fn receipt_error(error: ReceiptError) -> CliError {
         ReceiptError::InsecurePermissions(why) => change::insecure_state_error(why),
         _ => error.into(),
     }
-}
-
-/// The cluster as declared by the file or by flags.
-#[derive(Default)]
-struct Declared {
-    /// `None` if there is neither, as for plans that changed only the operator's own directories.
-    spec: Option<Cluster>,
-    /// Why the file is unusable. Not every plan needs it.
-    file_error: Option<CliError>,
-}
-
-fn declared(args: &UndoArgs, session: &Session) -> Result<Declared, CliError> {
-    let by_flags = !args.cluster.member.is_empty();
-    let spec = match cluster_source::load_optional(session) {
-        Ok(Some(Cluster { spec, hosts, .. })) => {
-            Cluster::new(cluster_source::with_flags(spec, &args.cluster)?, hosts)
-        }
-        Ok(None) if by_flags => cluster_source::from_flags(&args.cluster)?.into(),
-        Ok(None) => return Ok(Declared::default()),
-        Err(file_error) => {
-            let spec = by_flags.then(|| cluster_source::from_flags(&args.cluster));
-            return Ok(Declared {
-                spec: spec.transpose()?.map(Cluster::from),
-                file_error: Some(file_error),
-            });
-        }
-    };
-    Ok(Declared {
-        spec: Some(spec),
-        file_error: None,
-    })
 }
 
 /// Observes the current state and determines which steps can be undone.

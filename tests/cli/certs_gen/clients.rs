@@ -1,6 +1,6 @@
 //! `certs gen --client` issues the certificate of an application.
 
-use crate::harness::{Sandbox, expect};
+use crate::harness::{ONLY_M1, Sandbox, expect};
 use crate::openssl::openssl_ok;
 
 const MEMBER: &str = "--member m1=10.0.0.11";
@@ -19,6 +19,7 @@ fn with_client() -> Sandbox {
         "{}",
         run.stdout
     );
+    sandbox.file("etcdha.yaml", ONLY_M1);
     sandbox
 }
 
@@ -74,17 +75,12 @@ fn nothing_is_written_without_a_ca_or_for_a_name_that_is_a_path() {
     assert!(!sandbox.has("pki"));
 }
 
-fn check_in(sandbox: &Sandbox) -> String {
-    let directory = sandbox.path().join("pki");
-    format!("certs check {MEMBER} --pki-dir {}", directory.display())
-}
-
 #[test]
 fn the_check_and_a_renewal_cover_a_client() {
     let sandbox = with_client();
-    let renew = format!("certs renew {MEMBER} --on operator --yes");
+    let renew = "certs renew --on operator --yes";
     let (key, first) = (sandbox.read(KEY), sandbox.read(CERT));
-    let renewed = expect(0, sandbox.run(&renew)).stdout;
+    let renewed = expect(0, sandbox.run(renew)).stdout;
     assert!(
         renewed.contains("Give the application billing"),
         "{renewed}"
@@ -92,27 +88,26 @@ fn the_check_and_a_renewal_cover_a_client() {
     assert_eq!(sandbox.read(KEY), key);
     assert_ne!(sandbox.read(CERT), first);
 
-    let check = check_in(&sandbox);
-    expect(0, sandbox.run(&check));
+    expect(0, sandbox.run("certs check"));
     let short = "--client billing --force --within 9999d --leaf-validity 48h --yes";
     expect(0, sandbox.run(&format!("certs gen {MEMBER} {short}")));
-    let found = expect(5, sandbox.run(&check)).stdout;
+    let found = expect(5, sandbox.run("certs check")).stdout;
     assert!(found.contains("--client billing --force"), "{found}");
     let advised = format!("certs gen {MEMBER} --client billing --force --within 30d --yes");
     expect(0, sandbox.run(&advised));
-    expect(0, sandbox.run(&check));
+    expect(0, sandbox.run("certs check"));
 }
 
 #[test]
 fn a_revocation_covers_earlier_certificates_and_no_renewal_undoes_it() {
     let sandbox = with_client();
-    let renew = format!("certs renew {MEMBER} --on operator --yes");
-    expect(0, sandbox.run(&renew));
+    let renew = "certs renew --on operator --yes";
+    expect(0, sandbox.run(renew));
     let revoked = expect(5, sandbox.run(&format!("certs revoke {CERT} --yes"))).stdout;
     assert!(revoked.contains("list 1, 2 revoked"), "{revoked}");
 
     let (key, cert) = (sandbox.read(KEY), sandbox.read(CERT));
-    expect(0, sandbox.run(&renew));
+    expect(0, sandbox.run(renew));
     assert_eq!(sandbox.read(CERT), cert);
     let issue = format!("certs gen {MEMBER} --client billing --yes");
     let refused = expect(3, sandbox.run(&issue)).stderr;
@@ -128,8 +123,7 @@ fn a_client_of_a_former_ca_is_reported_and_reissued_as_advised() {
         std::fs::remove_dir_all(sandbox.path().join(directory)).unwrap();
     }
     expect(0, sandbox.run(&format!("certs gen {MEMBER}")));
-    let check = check_in(&sandbox);
-    let found = expect(5, sandbox.run(&check)).stdout;
+    let found = expect(5, sandbox.run("certs check")).stdout;
     assert!(found.contains("--client billing --force"), "{found}");
     let advised = format!("certs gen {MEMBER} --client billing --force --yes");
     expect(0, sandbox.run(&advised));
@@ -137,7 +131,7 @@ fn a_client_of_a_former_ca_is_reported_and_reissued_as_advised() {
         sandbox.read("pki/clients/billing/ca.crt"),
         sandbox.read("pki/etcd/ca.crt")
     );
-    expect(0, sandbox.run(&check));
+    expect(0, sandbox.run("certs check"));
 }
 
 #[test]

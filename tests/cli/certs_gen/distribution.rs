@@ -57,7 +57,7 @@ fn hosts_get_the_same_files_in_place_and_never_the_ca_s_key() {
             root("m1"),
             root("m2")
         );
-        let args = format!("certs gen {MEMBERS} {roots} --hosts --pki-layout {layout}");
+        let args = format!("certs gen {MEMBERS} {roots} --on hosts --pki-layout {layout}");
         expect(0, sandbox.run(&args));
         for (number, node) in [(1, "m1"), (2, "m2")] {
             let files: Vec<String> = files_of(layout, number)

@@ -100,7 +100,7 @@ fn a_renewal_keeps_subject_and_chain_and_the_trusted_file() {
             }
         }
         // A certificate that is new to the host gets the chain, too.
-        expect(0, sandbox.run("certs gen --hosts"));
+        expect(0, sandbox.run("certs gen --on hosts"));
         assert_reaches_root(&sandbox, "m1/etc/kubernetes/pki/apiserver-etcd-client.crt");
         expect(0, sandbox.run("certs check"));
         assert_eq!(
@@ -139,11 +139,11 @@ fn a_signed_request_keeps_subject_and_chain() {
     let old = read(&sandbox, "server");
     expect(
         0,
-        sandbox.run("certs csr --hosts --replace --kind server --yes"),
+        sandbox.run("certs csr --on hosts --force --kind server --yes"),
     );
     expect(
         0,
-        sandbox.run(&format!("certs sign {PKI}/server.csr --replace --yes")),
+        sandbox.run(&format!("certs sign {PKI}/server.csr --force --yes")),
     );
     let new = read(&sandbox, "server");
     assert_ne!(new[0].serial, old[0].serial);

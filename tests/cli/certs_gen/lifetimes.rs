@@ -1,7 +1,7 @@
 //! Validity periods: date encodings before and after 2050, and no leaf outliving its CA.
 
 use super::leaves::{field, leaves};
-use crate::harness::{Run, Sandbox, expect};
+use crate::harness::{ONLY_M1, Run, Sandbox, expect};
 use crate::openssl::{openssl, openssl_ok};
 
 const CERT: &str = "pki/nodes/m1/etcd/server.crt";
@@ -76,7 +76,7 @@ fn a_leaf_is_capped_at_its_ca_s_expiry_with_a_note() {
         assert_eq!(field(&sandbox, &cert, "-enddate"), end);
     }
     // Nothing to do: a validity that the CA can't grant is not requested again.
-    let run = generate(&sandbox, "--ca-validity 5y --leaf-validity 10y --replace");
+    let run = generate(&sandbox, "--ca-validity 5y --leaf-validity 10y --force");
     assert!(run.stdout.contains("4 kept."), "{}", run.stdout);
 }
 
@@ -88,10 +88,10 @@ fn short_lived_certificates_are_not_immediately_expiring() {
     let args = "--leaf-validity 7d";
     generate(&sandbox, args);
     let before = sandbox.read(CERT);
-    let run = generate(&sandbox, &format!("{args} --replace"));
+    let run = generate(&sandbox, &format!("{args} --force"));
     assert!(run.stdout.contains("4 kept."), "{}", run.stdout);
     // An explicit number of days overrides that.
-    let named = "certs gen --member m1=10.0.0.11 --leaf-validity 7d --expiring 8";
+    let named = "certs gen --member m1=10.0.0.11 --leaf-validity 7d --within 8";
     let run = expect(5, sandbox.run(named));
     assert!(run.stdout.contains("it expires on"), "{}", run.stdout);
     assert_eq!(sandbox.read(CERT), before);
@@ -145,9 +145,13 @@ fn no_command_takes_months_for_minutes() {
 fn a_renewal_says_when_certificates_will_end_earlier_than_before() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run("certs gen --member m1=10.0.0.11"));
-    let renew = "certs renew --member m1=10.0.0.11 --on operator --dry-run --leaf-validity";
-    let shorter = expect(0, sandbox.run(&format!("{renew} 12h")));
+    let renew = |validity: &str| {
+        let file = format!("{ONLY_M1}pki: {{leafValidity: {validity}}}\n");
+        sandbox.file("etcdha.yaml", &file);
+        expect(0, sandbox.run("certs renew --on operator --dry-run"))
+    };
+    let shorter = renew("12h");
     assert!(shorter.all().contains("earlier than"), "{}", shorter.all());
-    let longer = expect(0, sandbox.run(&format!("{renew} 6y")));
+    let longer = renew("6y");
     assert!(!longer.all().contains("earlier than"), "{}", longer.all());
 }

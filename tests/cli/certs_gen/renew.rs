@@ -42,7 +42,7 @@ fn a_new_address_in_the_cluster_file_is_in_the_renewed_certificate() {
     for layout in LAYOUTS {
         let sandbox = Sandbox::with_state();
         cluster(&sandbox, layout, "10.0.0.11");
-        expect(0, sandbox.run("certs gen --hosts"));
+        expect(0, sandbox.run("certs gen --on hosts"));
         let ca = sandbox.files_below("pki");
         let (before, other) = (serials(&sandbox, layout, 1), serials(&sandbox, layout, 2));
         let keys = leaves(layout, 1).map(|leaf| sandbox.read(&format!("m1/{DIR}/{}", leaf.key)));
@@ -50,7 +50,7 @@ fn a_new_address_in_the_cluster_file_is_in_the_renewed_certificate() {
         let dual = "10.0.0.11, extraAddresses: [fd00::11, 10.9.9.11]";
         cluster(&sandbox, layout, dual);
         // `certs gen` says that the address is missing and changes nothing.
-        let run = expect(5, sandbox.run("certs gen --hosts"));
+        let run = expect(5, sandbox.run("certs gen --on hosts"));
         assert!(run.stdout.contains("fd00::11"), "{}", run.stdout);
         assert_eq!(serials(&sandbox, layout, 1), before);
 
@@ -83,7 +83,7 @@ fn a_new_address_in_the_cluster_file_is_in_the_renewed_certificate() {
         }
         assert_eq!(serials(&sandbox, layout, 2), other, "m2 was not asked for");
         assert_eq!(sandbox.files_below("pki"), ca);
-        expect(0, sandbox.run("certs gen --hosts"));
+        expect(0, sandbox.run("certs gen --on hosts"));
     }
 }
 
@@ -103,7 +103,7 @@ fn undo_brings_back_what_was_renewed_with_its_keys() {
     for args in ["", "--new-key"] {
         let sandbox = Sandbox::with_state();
         cluster(&sandbox, "kubeadm", "10.0.0.11");
-        expect(0, sandbox.run("certs gen --hosts"));
+        expect(0, sandbox.run("certs gen --on hosts"));
         let before = files(&sandbox, "m1");
         let run = renew(&sandbox, 0, &format!("m1 --yes {args}"));
         let is_reported = run.stdout.contains("take two renames");
@@ -133,7 +133,10 @@ fn undo_brings_back_what_was_renewed_with_its_keys() {
 fn a_key_that_cannot_be_kept_is_replaced_with_a_note() {
     let sandbox = Sandbox::with_state();
     cluster(&sandbox, "kubeadm", "10.0.0.11");
-    expect(0, sandbox.run("certs gen --hosts --key-algorithm rsa-2048"));
+    expect(
+        0,
+        sandbox.run("certs gen --on hosts --key-algorithm rsa-2048"),
+    );
     let etcd = format!("m1/{DIR}/etcd");
     let place = |file: &str| format!("{etcd}/{file}");
     let (server, peer) = (place("server.key"), place("peer.key"));
@@ -152,7 +155,11 @@ fn a_key_that_cannot_be_kept_is_replaced_with_a_note() {
     mode(&place("healthcheck-client.key"), 0o640);
     let keys = [&server, &peer].map(|key| sandbox.read(key));
 
-    let run = renew(&sandbox, 0, "m1 --key-algorithm ecdsa-p384 --yes");
+    let file = sandbox
+        .read("etcdha.yaml")
+        .replace("pki: {", "pki: {keyAlgorithm: ecdsa-p384, ");
+    sandbox.file("etcdha.yaml", &file);
+    let run = renew(&sandbox, 0, "m1 --yes");
     let text = run.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     for said in [
         "m1 server gets a new key, the old one can't be reused: the private key is encrypted",
@@ -177,27 +184,27 @@ fn a_key_that_cannot_be_kept_is_replaced_with_a_note() {
 fn replacing_what_is_not_valid_keeps_keys_as_renewing_does() {
     let sandbox = Sandbox::with_state();
     cluster(&sandbox, "kubeadm", "10.0.0.11");
-    expect(0, sandbox.run("certs gen --hosts --leaf-validity 20d"));
+    expect(0, sandbox.run("certs gen --on hosts --leaf-validity 20d"));
     let key = format!("m1/{DIR}/etcd/server.key");
     let (cert, before) = (key.replace(".key", ".crt"), sandbox.read(&key));
     expect(
         0,
-        sandbox.run("certs gen m1 --hosts --replace --expiring 30 --leaf-validity 90d --yes"),
+        sandbox.run("certs gen m1 --on hosts --force --within 30 --leaf-validity 90d --yes"),
     );
     assert_pair(&sandbox, &cert, &key);
     assert_eq!(sandbox.read(&key), before);
-    let args = "certs gen m1 --hosts --replace --new-key --expiring 300 --yes";
+    let args = "certs gen m1 --on hosts --force --new-key --within 300 --yes";
     expect(0, sandbox.run(args));
     assert_pair(&sandbox, &cert, &key);
     assert_ne!(sandbox.read(&key), before);
-    expect(2, sandbox.run("certs gen m1 --hosts --new-key"));
+    expect(2, sandbox.run("certs gen m1 --on hosts --new-key"));
 }
 
 #[test]
 fn one_kind_is_renewed_alone_and_what_is_missing_stays_missing() {
     let sandbox = Sandbox::with_state();
     cluster(&sandbox, "kubeadm", "10.0.0.11");
-    expect(0, sandbox.run("certs gen --hosts"));
+    expect(0, sandbox.run("certs gen --on hosts"));
     let before = serials(&sandbox, "kubeadm", 1);
     renew(&sandbox, 0, "m1 --kind peer --yes");
     let after = serials(&sandbox, "kubeadm", 1);
@@ -220,8 +227,14 @@ fn one_kind_is_renewed_alone_and_what_is_missing_stays_missing() {
 fn within_takes_only_what_is_due() {
     let sandbox = Sandbox::with_state();
     cluster(&sandbox, "kubeadm", "10.0.0.11");
-    expect(0, sandbox.run("certs gen m1 --hosts --leaf-validity 60d"));
-    expect(0, sandbox.run("certs gen m2 --hosts --leaf-validity 200d"));
+    expect(
+        0,
+        sandbox.run("certs gen m1 --on hosts --leaf-validity 60d"),
+    );
+    expect(
+        0,
+        sandbox.run("certs gen m2 --on hosts --leaf-validity 200d"),
+    );
     let before = [1, 2].map(|number| serials(&sandbox, "kubeadm", number));
     let run = renew(&sandbox, 0, "--within 30 --yes");
     assert!(run.stdout.contains("8 kept."), "{}", run.stdout);
@@ -240,7 +253,7 @@ fn the_operator_s_own_copies_are_renewed_in_place() {
     expect(0, sandbox.run("certs gen"));
     let cert = "pki/nodes/m2/etcd/server.crt";
     let before = field(&sandbox, cert, "-serial");
-    renew(&sandbox, 0, "m2 --operator --kind server --yes");
+    renew(&sandbox, 0, "m2 --on operator --kind server --yes");
     assert_ne!(field(&sandbox, cert, "-serial"), before);
     verify(&sandbox, "pki/etcd/ca.crt", cert, true);
 }
@@ -249,7 +262,7 @@ fn the_operator_s_own_copies_are_renewed_in_place() {
 fn without_the_ca_nothing_is_renewed() {
     let sandbox = Sandbox::with_state();
     cluster(&sandbox, "kubeadm", "10.0.0.11");
-    expect(0, sandbox.run("certs gen --hosts"));
+    expect(0, sandbox.run("certs gen --on hosts"));
     let before = serials(&sandbox, "kubeadm", 1);
     fs::remove_dir_all(sandbox.path().join("pki")).unwrap();
     let run = renew(&sandbox, 3, "m1 --yes");
@@ -275,7 +288,7 @@ fn a_host_that_has_no_use_for_a_kind_is_not_said_to_lack_it() {
         root("m2")
     );
     sandbox.file("etcdha.yaml", &text);
-    expect(0, sandbox.run("certs gen --hosts"));
+    expect(0, sandbox.run("certs gen --on hosts"));
     let run = renew(&sandbox, 0, "--kind apiserver-etcd-client --yes");
     assert!(run.stdout.contains("1 renewed."), "{}", run.stdout);
     assert!(!run.stdout.contains("has none"), "{}", run.stdout);
@@ -291,7 +304,7 @@ fn an_outdated_cluster_file_takes_no_name_away_that_the_member_uses() {
     ] {
         let sandbox = Sandbox::with_state();
         cluster(&sandbox, "kubeadm", "10.0.0.11, extraNames: [unused.test]");
-        expect(0, sandbox.run("certs gen --hosts"));
+        expect(0, sandbox.run("certs gen --on hosts"));
         sandbox.file(file, text);
         cluster(&sandbox, "kubeadm", "10.9.0.11");
         let plan = renew(&sandbox, 0, "m1 --dry-run").stdout;
@@ -300,7 +313,7 @@ fn an_outdated_cluster_file_takes_no_name_away_that_the_member_uses() {
             "{plan}"
         );
         for line in [
-            "certs gen m1 --hosts --replace --yes",
+            "certs gen m1 --on hosts --force --yes",
             "certs renew m1 --yes",
         ] {
             expect(0, sandbox.run(line));

@@ -49,7 +49,7 @@ fn valid_files_are_not_touched() {
         let args = format!("--pki-layout {layout}");
         expect(0, generate(&sandbox, &args));
         let before = file_states(&sandbox);
-        for more in ["", " --replace", " --replace --yes", " --dry-run"] {
+        for more in ["", " --force", " --force --yes", " --dry-run"] {
             let run = expect(0, generate(&sandbox, &format!("{args}{more}")));
             let said = run.stdout + &run.stderr;
             assert!(
@@ -169,12 +169,12 @@ fn named_then_replaced(sandbox: &Sandbox, said: &str, replaced: &[&str]) {
     assert!(run.stdout.contains("fix: --force"), "{}", run.stdout);
 
     // Without a terminal a replacement is a change that needs --yes.
-    let run = expect(2, generate(sandbox, "--replace"));
+    let run = expect(2, generate(sandbox, "--force"));
     assert!(run.stderr.contains("--yes"), "{}", run.stderr);
-    expect(0, generate(sandbox, "--replace --dry-run"));
+    expect(0, generate(sandbox, "--force --dry-run"));
     assert_eq!(touched(&before, &file_states(sandbox)), [""; 0]);
 
-    let run = expect(0, generate(sandbox, "--replace --yes"));
+    let run = expect(0, generate(sandbox, "--force --yes"));
     assert!(run.stdout.contains("7 kept, 1 renewed."), "{}", run.stdout);
     assert_eq!(touched(&before, &file_states(sandbox)), replaced);
     let (cert, key) = (format!("{SERVER}.crt"), format!("{SERVER}.key"));
@@ -253,7 +253,7 @@ fn a_certificate_without_its_key_is_named_and_never_replaced_unasked() {
     let run = expect(5, generate(&sandbox, ""));
     assert!(run.stdout.contains("server.key"), "{}", run.stdout);
     assert_eq!(touched(&before, &file_states(&sandbox)), [""; 0]);
-    expect(0, generate(&sandbox, "--replace --yes"));
+    expect(0, generate(&sandbox, "--force --yes"));
     assert_pair(&sandbox, &format!("{SERVER}.crt"), &format!("{SERVER}.key"));
 }
 
@@ -271,7 +271,7 @@ fn another_ca_in_a_node_s_folder_is_refused() {
          -out pki/nodes/m2/etcd/ca.crt",
     );
     let before = file_states(&sandbox);
-    for args in ["", "--replace --yes"] {
+    for args in ["", "--force --yes"] {
         let run = expect(3, generate(&sandbox, args));
         let said = "refused [foreign-ca]: nothing was changed\n  m2: ";
         assert!(run.stderr.starts_with(said), "{}", run.stderr);

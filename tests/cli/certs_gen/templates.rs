@@ -417,7 +417,7 @@ fn a_profile_that_is_not_enough_for_etcd_is_named() {
     ] {
         assert!(run.stdout.contains(said), "no {said:?} in {}", run.stdout);
     }
-    assert!(!run.stdout.contains("fix: --replace"), "{}", run.stdout);
+    assert!(!run.stdout.contains("fix: --force"), "{}", run.stdout);
 }
 
 /// Some guides have a single profile, named after the cluster, and sign everything with it.

@@ -68,7 +68,7 @@ fn everything(sandbox: &Sandbox) -> Vec<(String, Vec<u8>)> {
 
 fn refused(sandbox: &Sandbox, code: i32, id: &str, more: &str) {
     let before = everything(sandbox);
-    let args = format!("snapshot restore --cluster s.db --yes --timeout 1s {more}");
+    let args = format!("restore s.db --yes --timeout 1s {more}");
     let run = expect(code, sandbox.run(&args));
     assert!(run.stderr.contains(&format!("[{id}]")), "{}", run.stderr);
     assert!(run.stderr.contains("fix: "), "{}", run.stderr);
@@ -79,7 +79,7 @@ fn refused(sandbox: &Sandbox, code: i32, id: &str, more: &str) {
 fn a_dry_run_shows_the_whole_plan_and_touches_nothing() {
     let sandbox = hosts();
     let before = everything(&sandbox);
-    let args = "snapshot restore --cluster s.db --dry-run --timeout 1s";
+    let args = "restore s.db --dry-run --timeout 1s";
     let run = expect(0, sandbox.run(args));
     for word in [
         "make its new data beside /var/lib/etcd",
@@ -96,14 +96,11 @@ fn a_dry_run_shows_the_whole_plan_and_touches_nothing() {
     }
     let json = expect(0, sandbox.run(&format!("{args} -o json")));
     let plan: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
-    assert_eq!(plan["command"], "snapshot restore --cluster");
+    assert_eq!(plan["command"], "restore data");
     // Three hosts without an apiserver: build, stop, change, start; two waits and two checks.
     assert_eq!(plan["steps"].as_array().unwrap().len(), 4 * 3 + 4);
     assert_eq!(everything(&sandbox), before);
-    let asked = expect(
-        2,
-        sandbox.run("snapshot restore --cluster s.db --timeout 1s"),
-    );
+    let asked = expect(2, sandbox.run("restore s.db --timeout 1s"));
     assert!(asked.stderr.contains("--yes"), "{}", asked.stderr);
 }
 
@@ -135,7 +132,7 @@ fn members_named_only_by_the_data_or_the_snapshot_are_reported() {
     sandbox.file("m2/var/lib/etcd/member/snap/x", "");
     write_file(&sandbox, "m2/var/lib/etcd/member/snap/db", &two);
     let told = |who: &str| {
-        let run = sandbox.run("snapshot restore --cluster s.db --dry-run --timeout 1s");
+        let run = sandbox.run("restore s.db --dry-run --timeout 1s");
         let run = expect(3, run);
         let told = format!("m4 belongs to this cluster, too, as {who} says");
         let text = &run.stderr;
@@ -155,7 +152,7 @@ fn a_snapshot_of_an_unrelated_cluster_is_restored_without_a_member_check() {
     let sandbox = hosts();
     let two = database_of_two("198.51.100");
     write_file(&sandbox, "s.db", &as_sent(two));
-    let args = "snapshot restore --cluster s.db --dry-run --timeout 1s";
+    let args = "restore s.db --dry-run --timeout 1s";
     expect(0, sandbox.run(args));
 }
 
@@ -213,7 +210,7 @@ fn hosts_that_are_not_ready_are_named_and_nothing_is_touched() {
     fs::rename(sandbox.path().join("m3"), sandbox.path().join("gone")).unwrap();
     refused(&sandbox, 3, "host-root-missing", "");
     // A lost host is not a problem if it is excluded.
-    let args = "snapshot restore --cluster s.db --dry-run --timeout 1s --without m3";
+    let args = "restore s.db --dry-run --timeout 1s --without m3";
     let run = expect(0, sandbox.run(args));
     assert!(
         run.stdout.contains("Left out for good: m3"),
@@ -229,7 +226,7 @@ fn members_are_restored_under_their_etcd_name() {
         "m2/etc/kubernetes/manifests/etcd.yaml",
         &etcd_manifest("Infra_1", "192.0.2.2"),
     );
-    let dry = "snapshot restore --cluster s.db --dry-run --timeout 1s -o json";
+    let dry = "restore s.db --dry-run --timeout 1s -o json";
     let run = expect(3, sandbox.run(dry));
     assert!(
         run.stderr
@@ -264,7 +261,7 @@ fn urls_come_from_the_manifest() {
         let path = format!("{name}/etc/kubernetes/manifests/etcd.yaml");
         sandbox.file(&path, &manifest.replace(flag, &advertise));
     }
-    let dry = "snapshot restore --cluster s.db --dry-run --timeout 1s -o json";
+    let dry = "restore s.db --dry-run --timeout 1s -o json";
     let run = expect(0, sandbox.run(dry));
     let plan: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
     let steps = plan["steps"].as_array().unwrap();
@@ -300,10 +297,7 @@ fn the_release_comes_from_the_manifest() {
             .replace("image: etcd", "image: etcd:3.6.14-0");
         sandbox.file(&path, &upgraded);
     }
-    expect(
-        0,
-        sandbox.run("snapshot restore --cluster s.db --dry-run --timeout 1s"),
-    );
+    expect(0, sandbox.run("restore s.db --dry-run --timeout 1s"));
     fs::remove_dir_all(sandbox.path().join("m1/var/lib/etcd")).unwrap();
     expect(0, sandbox.run("snapshot restore s.db --name m1 --dry-run"));
 }
@@ -311,7 +305,7 @@ fn the_release_comes_from_the_manifest() {
 #[test]
 fn a_pending_downgrade_in_the_snapshot_is_reported() {
     let sandbox = hosts();
-    let dry = "snapshot restore --cluster s.db --dry-run --timeout 1s --allow-newer";
+    let dry = "restore s.db --dry-run --timeout 1s --allow-newer";
     assert!(!expect(0, sandbox.run(dry)).stdout.contains("downgrade"));
     let pending = include_bytes!("../../data/restores/downgrade-enabled-3.6.db");
     write_file(&sandbox, "s.db", pending);
@@ -351,12 +345,12 @@ fn conflicting_flags_are_usage_errors() {
         "--bump-revision 0",
         "--wait 0s",
     ] {
-        let args = format!("snapshot restore --cluster s.db --dry-run {more}");
+        let args = format!("restore s.db --dry-run {more}");
         expect(2, sandbox.run(&args));
     }
     expect(2, sandbox.run("snapshot restore s.db --without m1"));
     fs::remove_file(sandbox.path().join("etcdha.yaml")).unwrap();
-    let run = expect(2, sandbox.run("snapshot restore --cluster s.db"));
+    let run = expect(2, sandbox.run("restore s.db"));
     assert!(
         run.stderr.contains("there is no cluster file"),
         "{}",

@@ -46,9 +46,9 @@ fn a_new_etcd_keeps_its_defaults_and_its_revocations_through_every_change() {
         "certs revoke pki/clients/billing/client.crt --yes",
     );
     etcdha(hosts, 0, "certs renew --new-key --yes");
-    etcdha(hosts, 5, "certs rotate-ca --yes");
+    etcdha(hosts, 5, "certs rotate etcd-ca --yes");
     assert!(!answers(hosts, "billing", "e2", 2379));
-    etcdha(hosts, 0, "certs rotate-ca --yes");
+    etcdha(hosts, 0, "certs rotate etcd-ca --yes");
 
     etcdha(hosts, 0, "certs gen --client billing --force --yes");
     etcdha(

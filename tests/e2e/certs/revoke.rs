@@ -88,7 +88,7 @@ async fn a_revoked_client_is_refused_and_another_is_not() {
 async fn a_rotation_waits_for_applications_and_lets_no_revoked_one_back_in() {
     let (cluster, [billing, shop]) = with_applications().await;
     etcdha(&cluster, 0, &format!("{REVOKE} {PAUSE}"));
-    let rotate = format!("certs rotate-ca --yes {PAUSE}");
+    let rotate = format!("certs rotate etcd-ca --yes {PAUSE}");
     let stopped = etcdha(&cluster, 5, &rotate);
     assert_has(&stopped, "Give the application shop its new files");
     open(&cluster, &shop).await.unwrap();

@@ -46,8 +46,12 @@ async fn promotions_forgotten_by_3_5_16_are_reported_and_a_later_release_repairs
     let fixture = Fixture::with(Program::Old).await;
     let cluster = &fixture.cluster;
     // Upgrading as part of the growth would leave members that can't follow.
-    let newer = ["member", "add", "--dry-run", "--etcd-version=3.6.9"];
-    let refused = cluster.run_expecting(3, &newer);
+    let path = cluster.dir.join("etcdha.yaml");
+    let declared = std::fs::read_to_string(&path).unwrap();
+    let version = format!("version: {}", Program::Old.version());
+    std::fs::write(&path, declared.replace(&version, "version: 3.6.9")).unwrap();
+    let refused = cluster.run_expecting(3, &["member", "add", "--dry-run"]);
+    std::fs::write(&path, declared).unwrap();
     assert!(
         refused.stderr.contains("[promotions-forgotten]") && refused.stderr.contains("3.5.26"),
         "{}",

@@ -142,6 +142,6 @@ fn a_local_install_survives_kills_and_is_removed_without_a_trace() {
         (worker.traces().as_str(), worker.hosts().as_str()),
         ("", Worker::HOSTS)
     );
-    let nothing = fixture.frontend(0, "clean --yes");
+    let nothing = fixture.frontend(0, "remove --this-host --yes");
     assert!(nothing.stdout.contains("Nothing was there"), "{nothing:?}");
 }

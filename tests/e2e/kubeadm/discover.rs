@@ -78,7 +78,7 @@ const ROOTS: &str = "--root m1 --root m2 --root m3";
 #[test]
 fn a_cluster_that_kubeadm_made_is_read_back() {
     let masters = three_masters();
-    let output = masters.etcdha(&format!("kubeadm discover {ROOTS} -c found.yaml"));
+    let output = masters.etcdha(&format!("discover {ROOTS} -c found.yaml"));
     assert!(output.contains("hosts: m1, m2, m3"), "{output}");
     let declared = shown(&masters, "etcdha.yaml");
     let found = shown(&masters, "found.yaml");
@@ -110,7 +110,7 @@ fn hosts_that_contradict_each_other_are_named() {
         let text = masters.read(&path).replace(from, to);
         masters.write(&path, &text);
     }
-    let refused = masters.refused(3, &format!("kubeadm discover {ROOTS} -c found.yaml"));
+    let refused = masters.refused(3, &format!("discover {ROOTS} -c found.yaml"));
     for line in [
         "refused [hosts-disagree]: nothing was changed",
         "networking.serviceSubnet: m1 says 10.100.0.0/16, m2 says 10.101.0.0/16",
@@ -142,7 +142,7 @@ fn control_planes_of_an_external_etcd_are_distinguished_from_its_members() {
     masters.etcdha(
         "render static-pod e1 --initial-members e1 --out e1/etc/kubernetes/manifests/etcd.yaml",
     );
-    let output = masters.etcdha("kubeadm discover --root m1 --root e1 --dry-run -o json");
+    let output = masters.etcdha("discover --root m1 --root e1 --dry-run -o json");
     let document: Value = serde_json::from_str(&output).unwrap();
     let text = document["content"].as_str().unwrap();
     masters.write("found.yaml", text);

@@ -71,7 +71,7 @@ fn the_cluster_configuration_follows_the_cluster_file_and_keeps_all_else() {
     let before = stored_text(&masters);
     declare_quota_and_endpoint(&masters);
 
-    let plan = masters.run_expecting(0, &["kubeadm", "update", "--dry-run", "-o", "json"]);
+    let plan = masters.run_expecting(0, &["config", "upload", "--dry-run", "-o", "json"]);
     assert!(plan.stdout.contains("10.0.0.100:6443"), "{plan:?}");
     assert!(!plan.stdout.contains("hush"), "{plan:?}");
     assert_eq!(stored_text(&masters), before);
@@ -86,7 +86,7 @@ fn the_cluster_configuration_follows_the_cluster_file_and_keeps_all_else() {
     let receipts = receipts.map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap());
     let receipts: String = receipts.collect();
     // Receipts keep the former name of a command.
-    assert!(receipts.contains("kubeadm update") && !receipts.contains("hush"));
+    assert!(receipts.contains("config upload") && !receipts.contains("hush"));
     masters.run_expecting(0, &["undo", "--yes"]);
     assert_eq!(stored_text(&masters), before);
 }

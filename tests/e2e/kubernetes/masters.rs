@@ -321,9 +321,9 @@ impl Masters {
         Ok(())
     }
 
-    /// `apiserver status` as JSON, whatever it finds.
+    /// `status` as JSON, whatever it finds.
     pub(crate) fn status(&self) -> serde_json::Value {
-        let mut command = self.etcdha(&["apiserver", "status", "-o", "json"]);
+        let mut command = self.etcdha(&["status", "-o", "json"]);
         let output = capture(&mut command).unwrap();
         serde_json::from_str(&output.stdout).unwrap()
     }

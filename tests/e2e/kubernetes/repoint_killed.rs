@@ -27,21 +27,22 @@ fn without_attempt(text: &str) -> String {
 
 fn it_is_finished_from_any_step(masters: &Masters) {
     let old = masters.manifest("m1");
-    masters.run_expecting(0, &["apiserver", "repoint", "--yes"]);
+    masters.run_expecting(0, &["etcd", "repoint", "--yes"]);
     let new = masters.manifest("m1");
     // Alternate: the rollback is killed at the odd events, the repoint at the even ones.
     for round in 0..EVENTS {
-        let (command, before, after) = match round % 2 {
-            0 => ("rollback", &new, &old),
-            _ => ("repoint", &old, &new),
+        let (flags, before, after) = match round % 2 {
+            0 => (&["--servers=previous"][..], &new, &old),
+            _ => (&[][..], &old, &new),
         };
+        let command = [&["etcd", "repoint", "--yes"], flags].concat();
         let kill_after = round % EVENTS + 1;
-        let mut run = masters.start(&["apiserver", command, "--yes"]);
+        let mut run = masters.start(&command);
         let events = (0..kill_after).map_while(|_| run.next()).count();
         run.kill();
         assert_eq!(
             events, kill_after,
-            "{command} ended before it could be killed"
+            "{command:?} ended before it could be killed"
         );
         let between = without_attempt(&masters.manifest("m1"));
         assert!(
@@ -49,17 +50,17 @@ fn it_is_finished_from_any_step(masters: &Masters) {
             "half written:\n{between}"
         );
 
-        masters.run_expecting(0, &["apiserver", command, "--yes"]);
+        masters.run_expecting(0, &command);
         assert_eq!(masters.manifest("m1"), *after);
         assert_eq!(masters.leftovers("m1"), Vec::<String>::new());
-        let again = masters.run_expecting(0, &["apiserver", command, "--yes"]);
+        let again = masters.run_expecting(0, &command);
         assert!(again.stdout.contains("Nothing to do"), "{}", again.stdout);
     }
 }
 
 fn it_is_undone(masters: &Masters) {
     let old = masters.manifest("m1");
-    let mut run = masters.start(&["apiserver", "repoint", "--yes"]);
+    let mut run = masters.start(&["etcd", "repoint", "--yes"]);
     run.wait_for(true, &["wait until"]);
     run.kill();
     assert_ne!(masters.manifest("m1"), old);
@@ -71,7 +72,7 @@ fn it_is_undone(masters: &Masters) {
 fn it_is_killed_while_the_old_pod_stops(masters: &Masters) {
     let old = masters.manifest("m1");
     let kill = || {
-        let mut run = masters.start(&["apiserver", "repoint", "--yes"]);
+        let mut run = masters.start(&["etcd", "repoint", "--yes"]);
         run.wait_for(true, &["write"]);
         wait::until_true("another manifest", READY, || masters.manifest("m1") != old).unwrap();
         run.kill();
@@ -80,8 +81,8 @@ fn it_is_killed_while_the_old_pod_stops(masters: &Masters) {
     masters.run_expecting(0, &["undo", "--yes"]);
     assert_eq!(masters.manifest("m1"), old);
     kill();
-    masters.run_expecting(0, &["apiserver", "repoint", "--yes"]);
+    masters.run_expecting(0, &["etcd", "repoint", "--yes"]);
     assert_eq!(masters.servers("m1"), masters.urls(&["m1"]));
-    masters.run_expecting(0, &["apiserver", "rollback", "--yes"]);
+    masters.run_expecting(0, &["etcd", "repoint", "--servers", "previous", "--yes"]);
     assert_eq!(masters.manifest("m1"), old);
 }

@@ -69,7 +69,7 @@ fn unmanaged_units_are_left_to_the_operator(masters: &Masters) {
     let text = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
     let text = text.replace("service: {", "service: {manage: false, ");
     masters.operator().write("unmanaged.yaml", &text).unwrap();
-    let args = ["topology", "move", "--dry-run", "--config=unmanaged.yaml"];
+    let args = ["etcd", "move", "--dry-run", "--config=unmanaged.yaml"];
     let plan = masters.run_expecting(0, &args).stdout;
     assert!(plan.contains("systemctl enable --now etcd"), "{plan}");
 }
@@ -158,7 +158,10 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     }
     let only_servers = |text: &str, servers| text.replace(servers, "https://127.0.0.1:2379");
     assert_eq!(only_servers(&masters.manifest("m1"), &external), stacked);
-    assert_eq!(masters.status()["unusedMembers"], serde_json::json!(["m1"]));
+    // No apiserver uses the old member, but it stays until the operator removes it.
+    let status = masters.status();
+    let members = status["members"].as_array().unwrap();
+    assert!(members.iter().any(|it| it["name"] == "m1"), "{status}");
 
     masters.run_expecting(0, &["etcd", "repoint", "--servers", "previous", "--yes"]);
     assert_eq!(masters.manifest("m1"), stacked);

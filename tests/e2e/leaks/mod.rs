@@ -28,8 +28,7 @@ fn no_command_leaks_on_kubernetes() {
     kubernetes::scene().play(&kubernetes::cases());
 }
 
-/// Returns the commands below `parent` that have `--yes`, each as its words. Hidden ones are former
-/// names of the others.
+/// Returns the commands below `parent` that have `--yes`, each as its words.
 fn changing_commands(parent: &clap::Command) -> Vec<String> {
     let mut found = Vec::new();
     for command in parent.get_subcommands().filter(|it| !it.is_hide_set()) {

@@ -89,8 +89,8 @@ fn the_ca_is_renewed_and_rotated_whenever_that_is_killed() {
     e2.write(&format!("{PKI}/ca.key"), "the key of something else")
         .unwrap();
     shell(e2, &format!("chmod 600 {PKI}/ca.key"));
-    let plan = etcdha(hosts, 0, "certs rotate-ca --dry-run");
-    with_kills(hosts, "certs rotate-ca");
+    let plan = etcdha(hosts, 0, "certs rotate etcd-ca --dry-run");
+    with_kills(hosts, "certs rotate etcd-ca");
     let kept = |host: &Host, file: &str| {
         let start = format!("{}:{PKI}/{file}.etcdha-before-", host.name());
         let (_, rest) = plan.split_once(&start).unwrap();
@@ -230,7 +230,7 @@ fn the_cas_for_clients_and_for_peers_are_rotated_one_by_one() {
     let both = || ["ca.crt", "peer-ca.crt"].map(|file| read(e2, file));
     let [for_clients, for_peers] = both();
     shell(e2, &format!("cp {PKI}/server.crt {PKI}/node-e2.pem"));
-    let said = etcdha(hosts, 0, "certs rotate-ca --yes");
+    let said = etcdha(hosts, 0, "certs rotate etcd-ca --yes");
     assert_has(
         &said,
         &format!("stop working with the old CA: e2:{PKI}/node-e2.pem."),
@@ -241,7 +241,7 @@ fn the_cas_for_clients_and_for_peers_are_rotated_one_by_one() {
     assert!(rotated != for_clients && kept == for_peers);
     shell(e2, &format!("rm {PKI}/node-e2.pem"));
 
-    with_kills(hosts, "certs rotate-ca --peers");
+    with_kills(hosts, "certs rotate etcd-ca --peers");
     let [kept, new] = both();
     assert!(kept == rotated && new.len() == 1 && !new[0].is_same_ca(&for_peers[0]));
     cluster.assert_word("first");

@@ -34,7 +34,7 @@ fn no_command_restarts_a_member_with_force_new_cluster() {
     assert_refused("member restart");
     assert_refused(&format!("etcd upgrade {release}"));
     assert_refused("certs renew-ca --validity 30y");
-    assert_refused("certs rotate-ca");
+    assert_refused("certs rotate etcd-ca");
 
     // A renewal restarts etcd only if its CA has expired.
     let e1 = hosts.host("e1");
@@ -177,7 +177,7 @@ fn a_copy_of_the_ca_serves_while_its_host_is_off_and_after_it_has_left() {
     etcdha(hosts, 0, "certs renew --all --yes");
     assert!(read(e2, "server.crt")[0].not_after > expired[0].not_after);
     let old = read(e2, "ca.crt");
-    etcdha(hosts, 0, "certs rotate-ca --allow-quorum-risk --yes");
+    etcdha(hosts, 0, "certs rotate etcd-ca --allow-quorum-risk --yes");
     assert!(!read(e2, "ca.crt")[0].is_same_ca(&old[0]));
     etcdha(hosts, 0, "certs renew --yes");
     etcdha(hosts, 0, "certs check");

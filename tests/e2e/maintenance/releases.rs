@@ -36,7 +36,7 @@ pub(super) fn assert_runs(hosts: &Masters, flags: &str) {
         &format!("version: {version}"),
     );
     assert_has(
-        &etcdha(hosts, 0, &format!("upgrade --to {version}")),
+        &etcdha(hosts, 0, &format!("etcd upgrade --to {version}")),
         "Nothing to do",
     );
 }

@@ -64,7 +64,7 @@ fn it_recovers_from_nospace_and_gets_new_certificates_and_a_new_release() {
 
     let newest = etcd_version(&Binaries::find().new_etcd().unwrap()).unwrap();
     with_pause("certs renew-ca --validity 20y");
-    with_pause("certs rotate-ca");
+    with_pause("certs rotate etcd-ca");
     with_pause(&format!("etcd upgrade --to {newest}"));
     assert_writable(masters, "upgraded");
     etcdha(masters, 0, "certs check");

@@ -42,13 +42,13 @@ async fn a_database_shrinks_and_a_full_one_writes_again() {
                 >> 20
         })
     };
-    assert_has(&etcdha(hosts, 0, "defrag"), "Nothing to do");
+    assert_has(&etcdha(hosts, 0, "etcd defrag"), "Nothing to do");
     assert!(fill(hosts, 0..24, 1).await);
     assert_has(
         &etcdha(hosts, 3, "etcd compact 1000 --yes"),
         "[revision-ahead]",
     );
-    assert_has(&etcdha(hosts, 0, "compact"), "Nothing to do");
+    assert_has(&etcdha(hosts, 0, "etcd compact"), "Nothing to do");
     etcdha(hosts, 0, "etcd compact --keep-revisions 0 --yes");
     assert_has(
         &etcdha(hosts, 0, "etcd compact --keep-revisions 0"),
@@ -64,17 +64,17 @@ async fn a_database_shrinks_and_a_full_one_writes_again() {
     declare(hosts, "quotaBackendBytes: 16Mi");
     etcdha(hosts, 0, "member restart --settings --yes");
     assert!(!fill(hosts, 0..200, 1).await);
-    let listed = json(
-        &hosts
-            .run_expecting(5, &["alarm", "list", "-o", "json"])
-            .stdout,
+    let status = json(&hosts.run_expecting(5, &["status", "-o", "json"]).stdout);
+    assert_has(&status["members"].to_string(), "NOSPACE");
+    assert_has(
+        &status["problems"].to_string(),
+        "etcdha etcd defrag --nospace",
     );
-    assert_eq!(listed["alarms"][0]["fix"], "etcdha etcd defrag --nospace");
     assert_has(&etcdha(hosts, 3, "etcd defrag --yes"), "[alarm-raised]");
     let page = Guide::read("emergency/full.md");
     with_kills(hosts, &page.command("etcd defrag"));
     cluster.etcdctl("e3", "put word second");
-    etcdha(hosts, 0, "alarm list");
+    assert!(!hosts.status()["members"].to_string().contains("NOSPACE"));
 
     // Live data above the quota, with a member down.
     assert!(fill(hosts, 0..4, 4).await);

@@ -22,7 +22,7 @@ fn one_of_three_members_needs_a_cluster_file_for_changes_but_not_for_checks() {
     }
     let pki = "/etc/etcd/pki";
     let by_endpoints = run(&format!(
-        "defrag --always --yes --endpoints https://127.0.0.1:2379 --cacert {pki}/ca.crt \
+        "etcd defrag --force --yes --endpoints https://127.0.0.1:2379 --cacert {pki}/ca.crt \
          --cert {pki}/peer.crt --key {pki}/peer.key"
     ));
     assert_has(&by_endpoints, "defragment 3 members");

@@ -30,7 +30,7 @@ fn rotate_without(hosts: &Masters, lost: &str, exit_codes: &[i32]) {
     let declared = fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
     let advice = format!("etcdha abandon, then etcdha member remove {lost}");
     assert_has(
-        &etcdha(hosts, 3, "certs rotate-ca --wait 5s --yes"),
+        &etcdha(hosts, 3, "certs rotate etcd-ca --wait 5s --yes"),
         &advice,
     );
     etcdha(hosts, 0, "abandon --yes");
@@ -47,7 +47,11 @@ fn rotate_without(hosts: &Masters, lost: &str, exit_codes: &[i32]) {
         .write("etcdha.yaml", &declared.replace(entry, ""))
         .unwrap();
     for code in exit_codes {
-        etcdha(hosts, *code, "certs rotate-ca --allow-quorum-risk --yes");
+        etcdha(
+            hosts,
+            *code,
+            "certs rotate etcd-ca --allow-quorum-risk --yes",
+        );
     }
 
     if !hosts.host(lost).is_up() {
@@ -70,7 +74,7 @@ fn lose_during_rotation(lost: &str, lose: fn(&Installed, &str), exit_codes: &[i3
     let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
     let old = read(e2, "ca.crt").remove(0);
     copy_client(e2);
-    stop_after_first_turn(hosts, "certs rotate-ca --yes");
+    stop_after_first_turn(hosts, "certs rotate etcd-ca --yes");
     cluster.assert_word("first");
     let report = etcdha(hosts, 5, "doctor");
     assert_has(
@@ -143,7 +147,7 @@ fn a_member_without_its_data_is_replaced_and_not_restarted() {
             "member restart --settings",
             "etcd defrag --force",
             "certs renew-ca --validity 30y",
-            "certs rotate-ca",
+            "certs rotate etcd-ca",
         ] {
             let refused = etcdha(hosts, 3, &format!("{command} --wait 5s --yes"));
             assert_has(&refused, "repair it first: etcdha status");
@@ -165,7 +169,7 @@ fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
     e3.power_off().unwrap();
     etcdha(hosts, 0, "member remove e3 --yes");
     e3.power_on().unwrap();
-    let commands = ["renew-ca --validity 30y", "rotate-ca"]
+    let commands = ["renew-ca --validity 30y", "rotate etcd-ca"]
         .map(|it| format!("certs {it} --allow-quorum-risk --yes"));
     for command in &commands {
         assert_has(&etcdha(hosts, 3, command), "etcdha member remove e3");

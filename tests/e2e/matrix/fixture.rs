@@ -100,8 +100,11 @@ impl Fixture {
                 &Kubernetes::find().program("kube-apiserver").unwrap(),
             );
         cluster.host(MASTER).start_kubelet(programs).unwrap();
-        let to = format!("--to={members}");
-        cluster.run_expecting(0, &["cluster", "grow", &to, "--no-restart", "--yes"]);
+        let add = [
+            &["member", "add", "--no-restart", "--yes"],
+            &super::ALL[1..members],
+        ];
+        cluster.run_expecting(0, &add.concat());
         let mut config = WriterConfig::new(cluster.all_endpoints(), Some(cluster.tls.clone()));
         config.rate = 10;
         let registers = Registers::start(cluster.all_endpoints(), cluster.tls.clone());

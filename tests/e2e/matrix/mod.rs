@@ -75,7 +75,7 @@ async fn join_move_and_replace(turn: usize) {
     fixture.cluster.run_expecting(0, &["abandon", "--yes"]);
     fixture.run_with_faults("member promote m4", "m4", &["promote"]);
     let steps = ["add learner", "promote", "state: existing"];
-    fixture.run_with_faults("cluster grow --to=5", "m5", &steps);
+    fixture.run_with_faults("member add m5", "m5", &steps);
     fixture.verify(&ALL).await;
     fixture.cluster.wait_healthy();
 
@@ -123,7 +123,7 @@ async fn leave_and_recover(turn: usize) {
     fixture.run_with_faults("member remove m2", "m2", &steps);
     fixture.verify(&["m1", "m3", "m4", "m5"]).await;
     assert_retired(cluster.host("m2"));
-    let refused = cluster.run_expecting(3, &["init", "--from-host", "m2", "--dry-run"]);
+    let refused = cluster.run_expecting(3, &["discover", "m2", "--dry-run"]);
     assert!(refused.stderr.contains("[member-removed]"), "{refused:?}");
 
     fixture.run_with_faults(
@@ -134,7 +134,7 @@ async fn leave_and_recover(turn: usize) {
     fixture.verify(&ALL[..4]).await;
     assert_retired(cluster.host("m5"));
     lead("m1");
-    fixture.run_with_faults("cluster shrink --to=3", "m4", &steps[1..]);
+    fixture.run_with_faults("member remove m4", "m4", &steps[1..]);
     let mut left = fixture.healthy_voters();
     left.sort();
     let left: Vec<_> = left.iter().map(String::as_str).collect();

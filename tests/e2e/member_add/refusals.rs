@@ -167,8 +167,9 @@ async fn a_plan_that_does_not_fit_the_cluster_is_refused() {
     let (m1, m2) = (cluster.host("m1"), cluster.host("m2"));
     let file = cluster.file(EtcdRelease::V3_5, "");
 
-    let older = [&GROW[..], &["--etcd-version=3.4.23"]].concat();
-    refuses(&cluster, "version-mismatch", &older);
+    cluster.write_file(&cluster.file(EtcdRelease::V3_4, ""));
+    refuses(&cluster, "version-mismatch", &GROW);
+    cluster.write_file(&file);
 
     let unknown = cluster.run_expecting(2, &["member", "add", "m7", "--yes"]);
     assert!(

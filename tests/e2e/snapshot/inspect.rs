@@ -9,6 +9,8 @@ use etcd_client::{
     Client, CompactionOptions, DeleteOptions, GetOptions, LeaseGrantOptions, Permission,
     PutOptions, Txn, TxnOp,
 };
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::hash_kv;
 use etcdha_testbed::etcd::connect;
 use etcdha_testbed::{Bed, Binaries, EtcdRelease, capture};
 
@@ -322,7 +324,7 @@ impl SavedSnapshot {
             .args(["snapshot", "status", "-w", "json"])
             .arg(&self.snapshot);
         let theirs = json(&etcdha_testbed::run(&mut command).unwrap().stdout);
-        let ours = self.etcdha(&["status"]);
+        let ours = self.etcdha("status");
         for (field, value) in theirs.as_object().unwrap() {
             assert_eq!(
                 ours[field],
@@ -334,50 +336,34 @@ impl SavedSnapshot {
     }
 
     async fn hash_is_that_of_the_server(&self, load: &mut Load) {
-        let verified = self.etcdha(&["verify"]);
+        let verified = self.etcdha("verify");
         assert_eq!(verified["restorable"], true, "{verified}");
         assert_eq!(verified["findings"], serde_json::json!([]), "{verified}");
         assert_eq!(verified["revision"], load.revision);
+        let (ours, live) = (&verified["hashKv"], load.client.hash_kv(0).await.unwrap());
+        assert_eq!(ours["hash"], live.hash(), "{ours}");
+        assert_eq!(ours["compactRevision"], live.compact_version(), "{ours}");
         // A revision that was just compacted is answered from a cache, and 3.4 refuses it.
         let history = (load.revision - load.compacted).cast_unsigned();
-        let mut revisions = vec![0];
         if history > 1 {
-            revisions.push(load.compacted + 1 + load.random.below(history - 1).cast_signed());
-        }
-        for revision in revisions {
+            let revision = load.compacted + 1 + load.random.below(history - 1).cast_signed();
             let live = load.client.hash_kv(revision).await.unwrap();
-            let rev = revision.to_string();
-            let ours = match revision {
-                0 => self.etcdha(&["hashkv"]),
-                _ => self.etcdha(&["hashkv", "--rev", &rev]),
-            };
-            assert_eq!(ours["hash"], live.hash(), "revision {revision}: {ours}");
-            assert_eq!(ours["compactRevision"], live.compact_version(), "{ours}");
-            if revision == 0 {
-                assert_eq!(verified["hashKv"], ours_without_envelope(&ours));
-            }
+            let bytes = std::fs::read(&self.snapshot).unwrap();
+            let ours = hash_kv(&Image::open(&bytes).unwrap(), Some(revision)).unwrap();
+            assert_eq!(ours.hash, live.hash(), "revision {revision}");
+            assert_eq!(ours.compact_revision, live.compact_version());
         }
     }
 
-    fn etcdha(&self, arguments: &[&str]) -> serde_json::Value {
+    fn etcdha(&self, name: &str) -> serde_json::Value {
         let mut command = Command::new(binary());
-        let (name, flags) = arguments.split_first().unwrap();
         command
             .args(["snapshot", name])
             .arg(&self.snapshot)
-            .args(flags)
             .args(["-o", "json"])
             .env_clear();
         let output = capture(&mut command).unwrap();
         assert!(output.status.success(), "{output:?}");
         json(&output.stdout)
     }
-}
-
-fn ours_without_envelope(document: &serde_json::Value) -> serde_json::Value {
-    let fields = document.as_object().unwrap().iter();
-    let fields = fields.filter(|(name, _)| !matches!(name.as_str(), "apiVersion" | "kind"));
-    fields
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect()
 }

@@ -215,9 +215,19 @@ fn restored_and_pruned(fixture: &Fixture, location: &str, identity: &str, saved:
     let args = [&args[..], &more].concat();
     fixture.expect(0, &args);
     let database = format!("{data}/member/snap/db");
-    let args = ["snapshot", "hashkv", &database, "-o", "json"];
+    let args = [
+        "snapshot",
+        "verify",
+        &database,
+        "--skip-hash-check",
+        "-o",
+        "json",
+    ];
     let found = json(&fixture.expect(0, &args));
-    assert_eq!(found["hash"], saved["record"]["hashKv"]["hash"], "{found}");
+    assert_eq!(
+        found["hashKv"]["hash"], saved["record"]["hashKv"]["hash"],
+        "{found}"
+    );
 
     thread::sleep(Duration::from_millis(1100));
     fixture.save(&["--compress", "gzip:1"]);

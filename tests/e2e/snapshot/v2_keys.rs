@@ -9,8 +9,7 @@ use crate::cluster::Cluster;
 use crate::cluster_recover::etcd_flag;
 use crate::support::{TIMEOUT, bed, json};
 
-/// This file types the former names of `restore` and `recover`, which must keep working.
-const RESTORE: [&str; 5] = ["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
+const RESTORE: [&str; 3] = ["restore", "etcd.db", "--yes"];
 const NAMED: &str = "keys of the v2 API (/service)";
 
 /// Sends a request to the v2 API, and returns whether it has succeeded.
@@ -62,7 +61,7 @@ async fn keys_of_the_v2_api_are_not_dropped_unasked() {
     fs::write(database, vec![0xff; 1 << 16]).unwrap();
     host.start().unwrap();
     let etcd = etcd_flag();
-    let recover = ["cluster", "recover", "rescued.db", &etcd, "--yes"];
+    let recover = ["recover", "rescued.db", &etcd, "--yes"];
     let refused = cluster.run_expecting(3, &recover).stderr;
     assert!(refused.contains("[v2-data]"), "{refused}");
     assert!(refused.contains(NAMED), "{refused}");

@@ -128,7 +128,7 @@ fn a_backup_with_an_earlier_ca_is_refused_before_any_change() {
     let cluster = discovered(Layout::Kubespray);
     let (hosts, e1) = (&cluster.hosts, cluster.hosts.host("e1"));
     back_up(&cluster);
-    etcdha(hosts, 0, "certs rotate-ca --yes");
+    etcdha(hosts, 0, "certs rotate etcd-ca --yes");
     shell(e1, "rm -r /etc/ssl/etcd");
     assert_has(&etcdha(hosts, 3, FROM_PEERS), "the key of etcd's CA");
     assert_has(&etcdha(hosts, 3, FROM_BACKUP), "another etcd CA than e2");

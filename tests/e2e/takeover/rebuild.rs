@@ -178,7 +178,7 @@ fn with_a_ca_for_peers_a_revoked_client_and_a_key_for_tokens() {
     // The backup is outdated by the next revocation, and by another CA for peers.
     assert_has(&etcdha(hosts, 0, "snapshot list backups/"), "would survive");
     revoke_client(&cluster, "e2");
-    etcdha(hosts, 0, "certs rotate-ca --peers --yes");
+    etcdha(hosts, 0, "certs rotate etcd-ca --peers --yes");
     let verdict = etcdha(hosts, 0, "snapshot list backups/");
     assert_has(&verdict, &format!("its revocation list {REVOKED} is not"));
     assert_has(&verdict, "its etcd CA for peers is not");

@@ -141,7 +141,7 @@ fn the_front_end_is_checked_from_outside(masters: &Masters) {
     let report = masters.run_expecting(0, &["frontend", "status", "-o", "json"]);
     let node = &json(&report.stdout)["nodes"][0];
     assert_eq!(node["report"]["care"], true, "{node}");
-    let removal = masters.run_expecting(0, &["frontend", "install", "--remove", "--dry-run"]);
+    let removal = masters.run_expecting(0, &["frontend", "remove", "--dry-run"]);
     assert!(
         removal.stdout.contains("The kubelet of w1 uses"),
         "{removal:?}"

@@ -57,7 +57,7 @@ fn change_members(masters: &Masters, run: &dyn Fn(&str)) {
 }
 
 fn change_authorities(masters: &Masters, run: &dyn Fn(&str)) {
-    run("certs rotate-ca");
+    run("certs rotate etcd-ca");
     let as_admin = |command: &str| {
         let script = format!("export KUBECONFIG=/etc/kubernetes/admin.conf; {command}");
         masters.host("m1").check(&["sh", "-ec", &script]).unwrap();

@@ -76,7 +76,6 @@ fn grow(masters: &Masters) {
     );
     ensure_keeps_shape("cc048fb/output/apply.json", &result).unwrap();
     masters.wait_healthy();
-    ensure_keeps_shape("cc048fb/output/apiserver-status.json", &masters.status()).unwrap();
 }
 
 fn assert_all_nodes_report(masters: &Masters, field: &str, start: &str) {

@@ -76,12 +76,9 @@ fn all_use_all_members_and_roll_back(masters: &Masters) {
             apiserver["etcdServers"], apiserver["runningEtcdServers"],
             "{status}"
         );
+        let servers = apiserver["etcdServers"].as_array().unwrap();
+        assert_eq!(servers.len(), names.len(), "{status}");
     }
-    assert_eq!(
-        status["unusedMembers"].as_array().unwrap().len(),
-        0,
-        "{status}"
-    );
 
     an_apiserver_outlives_its_own_member(masters);
 

@@ -53,14 +53,13 @@ impl Outcome {
     /// The command that `resume` has continued, as a move spells it: without the flags that belong
     /// to an operator, and with the one that names its goal first.
     pub(super) fn resumed_command(&self) -> Option<String> {
-        const OWN: [&str; 7] = [
+        const OWN: [&str; 6] = [
             "--yes",
             "--scratch",
             "--etcd-binary",
             "--state-dir",
             "--config",
             "--wait",
-            "--stop-wait",
         ];
         const GOALS: [&str; 3] = ["--with=", "--to=", "--address="];
         let mut lines = self.text.lines().filter(|it| it.contains(" --yes"));

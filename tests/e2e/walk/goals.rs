@@ -67,8 +67,6 @@ impl Walk<'_> {
                 let address = view.members.get(names[0]).map(|it| it.address.to_string());
                 address.as_deref() == value_of("--address")
             }
-            ["cluster", "grow", _, to, ..] => voters.len() >= to.parse().unwrap(),
-            ["cluster", "shrink", _, to, ..] => voters.len() <= to.parse().unwrap(),
             ["restore" | "recover", ..] => {
                 // A restore that was undone and is repeated makes the cluster that was last seen.
                 let has_made_it = outcome

@@ -17,7 +17,7 @@ impl Walk<'_> {
             "member restart".to_owned(),
             "etcd defrag --force".to_owned(),
             format!("certs renew-ca --validity {}y", 11 + number),
-            "certs rotate-ca --allow-other-clients".to_owned(),
+            "certs rotate etcd-ca --allow-other-clients".to_owned(),
         ];
         if self.hosts.release == EtcdRelease::V3_4 {
             lines.extend(vec![

@@ -16,7 +16,6 @@ enum Kind {
     ChangeAddress,
     MoveLeader,
     Grow,
-    Shrink,
     Renew,
     Save,
     Restore,
@@ -40,14 +39,13 @@ enum Kind {
 }
 
 /// The moves with their weights.
-const KINDS: [(Kind, usize); 20] = [
+const KINDS: [(Kind, usize); 19] = [
     (Kind::Add, 4),
-    (Kind::Remove, 3),
+    (Kind::Remove, 5),
     (Kind::Replace, 4),
     (Kind::ChangeAddress, 3),
     (Kind::MoveLeader, 1),
     (Kind::Grow, 3),
-    (Kind::Shrink, 2),
     (Kind::Renew, 2),
     (Kind::Save, 1),
     (Kind::Restore, 4),
@@ -108,14 +106,10 @@ impl Walk<'_> {
             Kind::MoveLeader if voters.len() > 1 => ("member move-leader".into(), vec![], 1),
             Kind::Grow if voters.len() < 5 => {
                 let to = if voters.len() < 3 { 3 } else { 5 };
-                let steps = 7 * (to - voters.len());
-                (format!("cluster grow --to {to}"), spare, steps)
-            }
-            Kind::Shrink if voters.len() > 3 || voters.len() == 3 && self.random.chance(40) => {
-                let to = if voters.len() > 3 { 3 } else { 1 };
-                let steps = 3 * (voters.len() - to);
-                let fault = self.choose_fault(&[], steps, false);
-                return Some(Move::Command(format!("cluster shrink --to {to}"), fault));
+                let names = Vec::from_iter(spare.into_iter().take(to - voters.len()));
+                let line = format!("member add {}", non_empty(&names)?.join(" "));
+                let steps = 7 * names.len();
+                (line, names, steps)
             }
             Kind::Renew => {
                 let flag = self.random.pick(&["", " --new-key"])?;

@@ -19,9 +19,8 @@ const ON_OWN_MACHINE: &str = r#"echo "$0" >/proc/sys/kernel/hostname && exec "$@
 
 /// Shorter than the defaults, so that a dead host costs less time. As variables they also hold for
 /// the commands that messages advise, which can so be run as they are printed.
-const TIMEOUTS: [(&str, &str); 4] = [
+const TIMEOUTS: [(&str, &str); 3] = [
     ("ETCDHA_WAIT", "45s"),
-    ("ETCDHA_STOP_WAIT", "45s"),
     ("ETCDHA_TIMEOUT", "3s"),
     ("ETCDHA_SSH_TIMEOUT", "8s"),
 ];
@@ -52,7 +51,10 @@ impl Operator {
             .envs(TIMEOUTS)
             .env("ETCDHA_STATE_DIR", self.dir.join("state"))
             .env("ETCDHA_SCRATCH", &self.dir)
-            .env("ETCDHA_ETCD", Binaries::find().etcd(hosts.release).unwrap())
+            .env(
+                "ETCDHA_ETCD_BINARY",
+                Binaries::find().etcd(hosts.release).unwrap(),
+            )
             .current_dir(&self.dir)
             .stdin(Stdio::null());
         command

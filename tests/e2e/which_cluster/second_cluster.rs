@@ -59,11 +59,11 @@ async fn an_emptied_first_member_bootstraps_nothing_and_is_replaced() {
     assert!(warned.contains("etcdha member add m1"), "{warned}");
 
     // Killed while the kubelet replaces the pod, and repeated immediately.
-    let grow = ["cluster", "grow", "--to=3", "--yes"];
-    let mut run = Run::of(cluster.etcdha(&grow), TIMEOUT);
+    let restart = ["member", "add", "m1", "--yes"];
+    let mut run = Run::of(cluster.etcdha(&restart), TIMEOUT);
     run.wait_for(false, &["etcd.yaml (state: existing)"]);
     run.kill();
-    cluster.run_expecting(0, &grow);
+    cluster.run_expecting(0, &restart);
     cluster.run_expecting(0, &["status"]);
 
     empty(m1);

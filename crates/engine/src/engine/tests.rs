@@ -289,7 +289,7 @@ fn restore_plan() -> Plan {
     });
     let actions = [pod("a"), pod("b"), verification, start("a"), start("b")];
     let mut plan = plan();
-    plan.command = "snapshot restore --cluster".into();
+    plan.command = "restore data".into();
     plan.steps = actions.map(|action| Step::new("m1", action)).into();
     plan
 }

@@ -14,7 +14,7 @@ impl Operation for CleanFrontend {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        tool::frontend(context.node(on)?, &["clean"])?;
+        tool::frontend(context.node(on)?, &["remove", "--this-host"])?;
         Ok(Outcome::Plain)
     }
 

@@ -66,7 +66,8 @@ fn process(step: &WaitFrontend, node: &Node) -> Result<Option<Process>, FileErro
         [program, group, command, ..] => {
             Path::new(program) == step.program
                 && group == "frontend"
-                && (command == "run" || command == "care")
+                && (command == "run"
+                    || command == etcdha_steps::former_names::INSTALLED_FRONTEND_RUN)
         }
         _ => false,
     }))

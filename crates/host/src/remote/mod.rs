@@ -185,10 +185,7 @@ impl RemoteHost {
         request: &Request,
         bytes: &[u8],
     ) -> Result<(T, Vec<u8>), FileError> {
-        match request.describe_change() {
-            Some(change) => tracing::info!("{}: {change}", self.name()),
-            None => tracing::debug!("{}: {request:?}", self.name()),
-        }
+        tracing::info!("{}: {}", self.name(), request.describe());
         let send = || self.run_job(agent::FILES_JOB, encode(request), bytes, &mut |_| true);
         let result = match send() {
             Err(RpcError::Lost(_)) if request.is_idempotent() => send(),

@@ -147,8 +147,8 @@ pub(crate) struct PairHeader {
 }
 
 impl Request {
-    /// Describes what the request changes or runs, for the log; `None` if it only reads.
-    pub(super) fn describe_change(&self) -> Option<String> {
+    /// Describes it for the log. Contents travel beside the request, so none can appear here.
+    pub(super) fn describe(&self) -> String {
         let (verb, path) = match self {
             Self::Write(path, _) | Self::WriteNew(path, _) => ("write", path),
             Self::CopyProgram(_, path, _) | Self::WriteEncrypted(path, _) => ("write", path),
@@ -160,18 +160,24 @@ impl Request {
                 ("remove", path)
             }
             Self::Rename(from, to) | Self::RenameNew(from, to) => {
-                return Some(format!("rename {} to {}", from.display(), to.display()));
+                return format!("rename {} to {}", from.display(), to.display());
             }
             Self::CommitPairs(pairs, _) => {
                 let paths = pairs.iter().map(|pair| pair.cert_path.to_string_lossy());
-                return Some(format!("install {}", Vec::from_iter(paths).join(", ")));
+                return format!("install {}", Vec::from_iter(paths).join(", "));
             }
-            Self::Sysctl(setting, value) => return Some(format!("set {setting} to {value}")),
-            Self::Stop(process, stop) => return Some(format!("{stop:?} process {}", process.pid)),
-
-            _ => return None,
+            Self::Sysctl(setting, value) => return format!("set {setting} to {value}"),
+            Self::Stop(process, stop) => return format!("{stop:?} process {}", process.pid),
+            Self::Read(path) | Self::ReadPart(path, ..) => ("read", path),
+            Self::Stat(path) | Self::StatLink(path) => ("look at", path),
+            Self::List(path)
+            | Self::ListWithSizes(path)
+            | Self::Walk(path)
+            | Self::WalkOne(path) => ("list", path),
+            Self::Sign(..) => return "sign with a key".to_owned(),
+            other => return format!("{other:?}"),
         };
-        Some(format!("{verb} {}", path.display()))
+        format!("{verb} {}", path.display())
     }
 
     /// True if the request may be retried when its response is lost.

@@ -117,7 +117,7 @@ pub struct KubeadmFacts {
     pub leads_to_one_master: bool,
     /// Its text now.
     pub text: String,
-    /// The plan of `kubeadm update`.
+    /// The plan of `config upload`.
     pub update: Plan,
     /// Its configuration after that plan.
     pub config: ClusterConfiguration,

@@ -20,7 +20,7 @@ pub struct Newcomers {
     pub hosts: BTreeMap<NodeName, Newcomer>,
     /// The edit that records the model's flags and volumes in kubeadm's configuration.
     pub kubeadm_config: Option<UpdateKubeadmConfig>,
-    /// The notes of `kubeadm update` about flags that it leaves out, and that edit records.
+    /// The notes of `config upload` about flags that it leaves out, and that edit records.
     pub outdated_notes: Vec<String>,
     /// The steps that switch leader election on for the running masters.
     pub elections: Vec<Step>,

@@ -61,7 +61,7 @@ pub fn is_ours(text: &[u8]) -> bool {
 fn command(job: &FrontendJob) -> Result<[&str; 5], FrontendJobError> {
     let (binary, config) = (path(&job.binary)?, path(&job.config)?);
     // The old name of `frontend run`: the image or `--binary` may be of an earlier release.
-    Ok([binary, "frontend", "care", "--config", config])
+    Ok([binary, "frontend", "run", "--config", config])
 }
 
 /// Validates a path and returns it as a string.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::{ClientUrl, NodeName, Topology};
 
-/// The parameters of `apiserver repoint`.
+/// The parameters of `etcd repoint`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepointRequest {
     /// The nodes whose apiservers to repoint, in order.
@@ -68,8 +68,8 @@ impl ServerSelection {
     /// The command that this selection belongs to.
     pub fn command(&self) -> &'static str {
         match self {
-            Self::Previous => "apiserver rollback",
-            _ => "apiserver repoint",
+            Self::Previous => "etcd repoint --servers previous",
+            _ => "etcd repoint",
         }
     }
 

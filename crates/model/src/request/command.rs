@@ -13,21 +13,58 @@ pub struct Command {
 }
 
 impl Command {
-    /// Returns the arguments that follow the program's name.
-    pub fn arguments(&self) -> Vec<String> {
+    /// Returns the command's name and its arguments.
+    pub fn line(&self) -> Line {
         self.request
             .line()
             .flag("--allow-quorum-risk", self.allow_quorum_risk)
-            .0
+    }
+
+    /// Returns the words that follow the program's name.
+    pub fn arguments(&self) -> Vec<String> {
+        let line = self.line();
+        let mut words = Vec::from_iter(line.command.into_iter().map(str::to_owned));
+        for argument in line.arguments {
+            match argument {
+                Argument::Operand(value) => words.push(value),
+                Argument::Flag(name, value) => {
+                    words.extend([name.to_owned()].into_iter().chain(value));
+                }
+            }
+        }
+        words
     }
 }
 
-/// The arguments of a command.
-pub(super) struct Line(Vec<String>);
+/// A command line in its parts.
+#[derive(Debug, Default)]
+pub struct Line {
+    /// The words of the command's name, such as `member` and `add`.
+    pub command: Vec<&'static str>,
+    pub arguments: Vec<Argument>,
+}
 
-/// Starts a command line with its fixed words.
+/// What follows the name of a command.
+#[derive(Debug)]
+pub enum Argument {
+    Operand(String),
+    /// A flag's name with its dashes, and its value unless it is a switch.
+    Flag(&'static str, Option<String>),
+}
+
+/// Starts a command line with its fixed words: the command's name, and perhaps arguments.
 pub(super) fn line(words: &'static str) -> Line {
-    Line(words.split(' ').map(str::to_owned).collect())
+    let mut line = Line::default();
+    for word in words.split(' ') {
+        let is_name = word.chars().all(|it| it.is_ascii_lowercase() || it == '-');
+        match line.arguments.last_mut() {
+            _ if word.starts_with("--") => line.arguments.push(Argument::Flag(word, None)),
+            None if is_name => line.command.push(word),
+            Some(Argument::Flag(_, value @ None)) => *value = Some(word.to_owned()),
+            _ => line.arguments.push(Argument::Operand(word.to_owned())),
+        }
+    }
+    line
 }
 
 impl Line {
@@ -36,23 +73,38 @@ impl Line {
     }
 
     pub(super) fn values(mut self, values: impl IntoIterator<Item: fmt::Display>) -> Self {
-        self.0.extend(values.into_iter().map(|it| it.to_string()));
+        self.arguments.extend(
+            values
+                .into_iter()
+                .map(|it| Argument::Operand(it.to_string())),
+        );
         self
     }
 
-    pub(super) fn flag(self, name: &'static str, is_set: bool) -> Self {
-        self.values(is_set.then_some(name))
+    pub(super) fn flag(mut self, name: &'static str, is_set: bool) -> Self {
+        self.arguments
+            .extend(is_set.then_some(Argument::Flag(name, None)));
+        self
     }
 
     /// Adds the flag once for each value.
     pub(super) fn option(
-        self,
+        mut self,
         name: &'static str,
         values: impl IntoIterator<Item: fmt::Display>,
     ) -> Self {
-        values
-            .into_iter()
-            .fold(self, |line, value| line.value(name).value(value))
+        self.arguments.extend(
+            values
+                .into_iter()
+                .map(|it| Argument::Flag(name, Some(it.to_string()))),
+        );
+        self
+    }
+
+    /// Adds the flag once, with commas between the values, if there are any.
+    pub(super) fn list(self, name: &'static str, values: &[impl ToString]) -> Self {
+        let joined = Vec::from_iter(values.iter().map(ToString::to_string)).join(",");
+        self.option(name, (!values.is_empty()).then_some(joined))
     }
 }
 

@@ -18,10 +18,10 @@ pub use apiservers::{EtcdTlsFiles, RepointRequest, ServerSelection};
 pub use certificates::{
     CertificateRequest, Existing, IssueRequest, Key, KeyChoice, KeysRequest, RotateOptions,
 };
-pub use command::Command;
+pub use command::{Argument, Command, Line};
 pub use members::{AddRequest, ExistingMembers, KubeletRedirect, RemoveRequest, RestartInApply};
 pub use tools::{FrontEndRequest, Query, SetupRequest, SnapshotRequest};
-pub use workflows::{Backup, WorkflowRequest};
+pub use workflows::{Backup, RecoverOptions, RestoreMoment, RestoreOptions, WorkflowRequest};
 
 /// What a command is asked to do. An empty list of names stands for all members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,6 +102,32 @@ impl Request {
             names: vec![name.clone()],
             set_aside: false,
         })
+    }
+
+    /// Returns the nodes that a request for a repair names. It is empty for other requests.
+    pub fn nodes(&self) -> Vec<&str> {
+        let names = match self {
+            Self::Restart { names }
+            | Self::Defragment { names, .. }
+            | Self::Add(AddRequest { names, .. })
+            | Self::Repoint(RepointRequest { names, .. })
+            | Self::Repair(RepairRequest { names, .. })
+            | Self::Certificates(
+                CertificateRequest::Issue { names, .. }
+                | CertificateRequest::RenewAll { names, .. },
+            )
+            | Self::FrontEnd(FrontEndRequest::Install { names, .. })
+            | Self::Setup(SetupRequest::PrepareNodes { names, .. }) => names,
+            Self::Promote(PromoteRequest { who, .. }) | Self::Remove(RemoveRequest { who, .. }) => {
+                return vec![who];
+            }
+            Self::Replace { old, new } => return vec![old.as_str(), new.as_str()],
+            Self::Workflow(WorkflowRequest::UpdateMember { name, .. }) => {
+                return vec![name.as_str()];
+            }
+            _ => return Vec::new(),
+        };
+        names.iter().map(NodeName::as_str).collect()
     }
 
     pub const RESTART: Self = Self::Restart { names: Vec::new() };
@@ -196,9 +222,9 @@ impl ReleaseRequest {
 
     pub fn command(&self) -> &'static str {
         if self.is_downgrade {
-            "downgrade"
+            "etcd downgrade"
         } else {
-            "upgrade"
+            "etcd upgrade"
         }
     }
 }

@@ -45,6 +45,8 @@ impl Query {
 pub enum SnapshotRequest {
     MakeKey,
     Save(String),
+    /// Saves the data of a cluster that the cluster file does not describe.
+    SaveFromEndpoint,
     SaveEncrypted {
         recipient: String,
     },
@@ -73,12 +75,13 @@ impl SnapshotRequest {
         match self {
             Self::MakeKey => line("snapshot keygen backup.key"),
             Self::Save(location) => line("snapshot save").value(location),
+            Self::SaveFromEndpoint => line("snapshot save FILE --endpoints URL"),
             Self::SaveEncrypted { recipient } => {
                 line("snapshot save backups/").option("--recipient", [recipient])
             }
             Self::List(location) => line("snapshot list").values(location),
             Self::Inspect => line("snapshot inspect"),
-            Self::Verify(backup) => line("snapshot verify").values(backup.arguments()),
+            Self::Verify(backup) => backup.added_to(line("snapshot verify")),
             Self::Extract => line("snapshot extract --out DIR"),
             Self::Prune => line("snapshot prune"),
             Self::Drill => line("snapshot drill"),

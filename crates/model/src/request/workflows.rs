@@ -14,15 +14,13 @@ pub enum WorkflowRequest {
     Reset,
     /// Puts lost files back. Without a backup, it takes them from the other hosts.
     RestoreFiles(Option<Backup>),
-    /// Restores the data. `flags` follow the backup.
+    /// Restores the data.
     Restore {
         backup: Backup,
-        flags: Vec<String>,
+        options: RestoreOptions,
     },
     /// Rebuilds the cluster from its members' disks, and saves their data in a snapshot first.
-    Recover {
-        flags: Vec<String>,
-    },
+    Recover(RecoverOptions),
     /// `knows_address` is true if the cluster file has the new address already.
     UpdateMember {
         name: NodeName,
@@ -47,18 +45,79 @@ pub enum WorkflowRequest {
     Abandon,
 }
 
+/// How `restore` departs from its defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoreOptions {
+    pub moment: Option<RestoreMoment>,
+    /// True to replace a cluster that still has a quorum.
+    pub replace_running: bool,
+    /// The members that are lost for good.
+    pub without: Vec<NodeName>,
+    /// The backup that has the keys and manifests, if it is not the one with the data.
+    pub files_from: Option<Backup>,
+    /// True if the operator has to name hosts in the place of the lost ones.
+    pub needs_new_hosts: bool,
+}
+
+/// The state to go back to, if it is not the latest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreMoment {
+    Revision(i64),
+    BeforeEmptyStart,
+}
+
+/// How `recover` departs from its defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecoverOptions {
+    /// The members that are lost for good, each by its node's name or its id.
+    pub without: Vec<String>,
+    /// The member whose data is that of a start on an empty disk.
+    pub started_empty: Option<NodeName>,
+    /// True to save the data in a snapshot, and change nothing.
+    pub save_only: bool,
+}
+
 impl WorkflowRequest {
-    pub fn recover(flags: &[&str]) -> Self {
-        Self::Recover {
-            flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
+    pub fn recover() -> Self {
+        Self::Recover(RecoverOptions::default())
+    }
+
+    pub fn recover_without(members: &[impl ToString]) -> Self {
+        Self::Recover(RecoverOptions {
+            without: members.iter().map(ToString::to_string).collect(),
+            ..RecoverOptions::default()
+        })
+    }
+
+    /// Returns the request that only saves what is on the members' disks.
+    pub fn rescue() -> Self {
+        Self::Recover(RecoverOptions {
+            save_only: true,
+            ..RecoverOptions::default()
+        })
+    }
+
+    pub fn restore(backup: Backup) -> Self {
+        Self::Restore {
+            backup,
+            options: RestoreOptions::default(),
         }
     }
 
-    pub fn restore(backup: Backup, flags: &[&str]) -> Self {
-        Self::Restore {
-            backup,
-            flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
-        }
+    pub fn restore_at(backup: Backup, moment: RestoreMoment) -> Self {
+        let options = RestoreOptions {
+            moment: Some(moment),
+            ..RestoreOptions::default()
+        };
+        Self::Restore { backup, options }
+    }
+
+    pub fn restore_over_running(backup: Backup) -> Self {
+        let options = RestoreOptions {
+            replace_running: true,
+            ..RestoreOptions::default()
+        };
+        Self::Restore { backup, options }
     }
 
     pub(super) fn line(&self) -> Line {
@@ -67,16 +126,16 @@ impl WorkflowRequest {
             Self::RemoveAgain(name) => line("apply").option("--remove-again", [name]),
             Self::BringBack(name) => line("apply").option("--bring-back", [name]),
             Self::Reset => line("reset"),
-            Self::RestoreFiles(backup) => line("restore")
-                .values(backup.iter().flat_map(Backup::arguments))
-                .flag("--files-only", true),
-            Self::Restore { backup, flags } => {
-                line("restore").values(backup.arguments()).values(flags)
+            Self::RestoreFiles(None) => line("restore --files-only"),
+            Self::RestoreFiles(Some(backup)) => {
+                backup.added_to(line("restore")).flag("--files-only", true)
             }
-            Self::Recover { flags } if flags.iter().any(|flag| flag == "--save-only") => {
-                line("recover rescued.db").values(flags)
-            }
-            Self::Recover { flags } => line("recover").values(flags),
+            Self::Restore { backup, options } => options.line_for(backup),
+            Self::Recover(options) => line("recover")
+                .values(options.save_only.then_some("rescued.db"))
+                .flag("--save-only", options.save_only)
+                .list("--without", &options.without)
+                .option("--started-empty", &options.started_empty),
             Self::UpdateMember {
                 name,
                 knows_address,
@@ -98,6 +157,23 @@ impl WorkflowRequest {
             Self::UndoInOtherCluster => line("undo RECEIPT --config FILE"),
             Self::Abandon => line("abandon"),
         }
+    }
+}
+
+impl RestoreOptions {
+    fn line_for(&self, backup: &Backup) -> Line {
+        let line = backup.added_to(line("restore"));
+        let line = match self.moment {
+            Some(RestoreMoment::Revision(revision)) => line.option("--at", [revision]),
+            Some(RestoreMoment::BeforeEmptyStart) => line.flag("--before-empty-start", true),
+            None => line,
+        };
+        // The files of a backup are always encrypted.
+        line.option("--files-from", self.files_from.as_ref().map(Backup::named))
+            .option("--identity", self.files_from.as_ref().map(|_| "FILE"))
+            .flag("--replace-running", self.replace_running)
+            .list("--without", &self.without)
+            .option("--member", self.needs_new_hosts.then_some("NAME=ADDRESS"))
     }
 }
 
@@ -140,12 +216,12 @@ impl Backup {
         Self::in_file("")
     }
 
-    pub(super) fn arguments(&self) -> Vec<&str> {
-        let mut words = vec![self.location.as_deref().unwrap_or("BACKUP")];
-        words.retain(|location| !location.is_empty());
-        if self.needs_identity {
-            words.extend(["--identity", "FILE"]);
-        }
-        words
+    fn named(&self) -> &str {
+        self.location.as_deref().unwrap_or("BACKUP")
+    }
+
+    pub(super) fn added_to(&self, line: Line) -> Line {
+        line.values(Some(self.named()).filter(|location| !location.is_empty()))
+            .option("--identity", self.needs_identity.then_some("FILE"))
     }
 }

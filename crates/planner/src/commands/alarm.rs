@@ -1,4 +1,4 @@
-//! `alarm disarm`: clears the alarms with which etcd stops writes.
+//! `etcd disarm`: clears the alarms with which etcd stops writes.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub(super) fn plan(inventory: &Inventory) -> Result<Plan, Refusal> {
     let (spec, view) = require_cluster(inventory)?;
     ensure_quorum(view)?;
     let mut plan = Plan {
-        command: "alarm disarm".to_owned(),
+        command: "etcd disarm".to_owned(),
         headline: format!("disarm the alarms of cluster {}", spec.name),
         ..Plan::default()
     };

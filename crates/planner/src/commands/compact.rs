@@ -25,7 +25,7 @@ pub(super) fn plan(inventory: &Inventory, compaction: Compaction) -> Result<Plan
         ));
     }
     let mut plan = Plan {
-        command: "compact".to_owned(),
+        command: "etcd compact".to_owned(),
         headline: format!(
             "compact cluster {}, which is at revision {current}",
             spec.name

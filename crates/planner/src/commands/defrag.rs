@@ -9,7 +9,7 @@ use etcdha_steps::{Action, Compact, Defragment, Disarm, Plan, Target};
 use crate::request::{Compaction, Request, WorkflowRequest};
 use crate::rolling::{Member, Rolling, RollingCluster};
 
-const COMMAND: &str = "defrag";
+const COMMAND: &str = "etcd defrag";
 
 /// etcd reuses free pages, so less than this is not worth a pause.
 const MIN_FREE_BYTES: u64 = 16 << 20;

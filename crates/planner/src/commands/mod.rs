@@ -28,7 +28,6 @@ mod restart_guard_tests;
 pub mod restore;
 pub mod roles;
 pub mod schedule;
-pub mod size;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod topology;

@@ -1,6 +1,6 @@
 //! Tests every command that restarts a member against every guard, with the real planners.
 //!
-//! `certs renew-ca`, `certs rotate-ca` and `certs renew --all` need real certificates, so they are
+//! `certs renew-ca`, `certs rotate etcd-ca` and `certs renew --all` need real certificates, so they are
 //! missing here. They restart members by the same calls as `member restart`.
 
 use etcdha_examples::{add_apiservers, inventory, name, spec_of, view, with_nodes};

@@ -1,5 +1,5 @@
-//! Plans `topology move`, which moves etcd between control plane nodes and hosts of its own with the
-//! steps of `member add` and `apiserver repoint`. The old members vote until the operator removes them.
+//! Plans `etcd move`, which moves etcd between control plane nodes and hosts of its own with the
+//! steps of `member add` and `etcd repoint`. The old members vote until the operator removes them.
 //!
 //! The apiservers are repointed once the new members vote and are verified to hold the data. A
 //! promotion can't be undone, so a later failure leaves the members in place, and the apiservers
@@ -19,7 +19,7 @@ use crate::request::{AddRequest, RepointRequest};
 /// Plans the move.
 ///
 /// # Errors
-/// A [`Refusal`] of `member add` or of `apiserver repoint`.
+/// A [`Refusal`] of `member add` or of `etcd repoint`.
 pub fn plan(
     members: &Planning<AddRequest>,
     apiservers: &Planning<RepointRequest>,
@@ -50,7 +50,7 @@ fn joined(spec: &ClusterSpec, add: Plan, repoint: Plan, left: &[String]) -> Plan
             .map(|step| Step { voters, ..step }),
     );
     Plan {
-        command: "topology move".into(),
+        command: "etcd move".into(),
         headline,
         steps,
         checked,
@@ -141,14 +141,14 @@ members:
             joined(
                 &spec,
                 part("member add", add),
-                part("apiserver repoint", repoint),
+                part("etcd repoint", repoint),
                 &left,
             )
         };
         let whole = plan(2, 3, &["m1"]);
         assert_eq!(
             (whole.command.as_str(), whole.steps.len()),
-            ("topology move", 5)
+            ("etcd move", 5)
         );
         insta::assert_snapshot!(format!("{}\n{}\n{}", whole.headline, whole.checked.join(", "),
         whole.notes.join("\n")), @r"

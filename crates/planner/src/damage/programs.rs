@@ -63,7 +63,7 @@ pub fn ensure_harmless_start(
         return Ok(());
     }
     let for_lost_data = match &inventory.declared {
-        Some(spec) if !has_quorum => WorkflowRequest::restore(Backup::of(spec), &[]).into(),
+        Some(spec) if !has_quorum => WorkflowRequest::restore(Backup::of(spec)).into(),
         _ => Request::replace(name),
     };
     let what = format!(

@@ -155,10 +155,10 @@ fn require_signing_key(fix: &mut Fix, inventory: &Inventory) {
         *fix = advice!(
             "put the CA and its key back where pki.ca names them, then: {}; if that key is lost: {}, \
              take {name} out of the cluster file, point pki.ca at the same paths on another member, \
-             run {} --allow-quorum-risk, and add {name} again",
+             run {}, and add {name} again",
             Request::replace(name),
             Request::remove(name),
-            CertificateRequest::ROTATE_CA
+            Fix::request(CertificateRequest::ROTATE_CA).with_quorum_risk()
         );
     }
 }

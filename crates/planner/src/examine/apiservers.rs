@@ -1,80 +1,10 @@
 //! Judges which etcd each apiserver uses, whether it is ready, and who holds the leases.
 
-use etcdha_inventory::{ApiserverRow, Inventory, LeaseRow, Part};
+use etcdha_inventory::{ApiserverRow, LeaseRow};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::etcd::ClusterView;
-use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, advice};
 
 use super::second_cluster::Stray;
 use crate::findings::{Danger, Finding, FindingId};
-use crate::request::Query;
-
-/// The status of all apiservers.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ApiserverStatus {
-    /// The cluster file's name.
-    pub name: String,
-    /// The cluster ID, if etcd responds.
-    pub cluster_id: Option<ClusterId>,
-    /// One row per apiserver.
-    pub apiservers: Vec<ApiserverRow>,
-    /// Members that no apiserver uses.
-    pub unused: Vec<String>,
-    /// True if all unused members are being removed.
-    pub unused_are_leaving: bool,
-    /// The leader election leases.
-    pub leases: Vec<LeaseRow>,
-    pub problems: Vec<Finding>,
-}
-
-impl ApiserverStatus {
-    pub const NEEDS: [Part; 3] = [Part::Etcd, Part::Apiservers, Part::Leases];
-
-    pub fn of(inventory: &Inventory, spec: &ClusterSpec) -> Self {
-        let apiservers = inventory.apiserver_rows().to_vec();
-        let leases = inventory.leases.known().cloned().unwrap_or_default();
-        let view = inventory.etcd.known();
-        let pods = apiservers.iter().filter_map(|row| row.pod.known());
-        let used: Vec<_> = pods.flat_map(|pod| pod.etcd.dial.clone()).collect();
-        // Without a readable manifest, it is unknown which members are used.
-        let unused = match view {
-            Some(view) if !used.is_empty() => unused(view, &used),
-            _ => Vec::new(),
-        };
-        let is_leaving = |name: &String| {
-            let mut leaving = spec.leaving_members();
-            leaving.any(|member| member.etcd_name() == name)
-        };
-        let mut found = Vec::new();
-        if let Some(why) = inventory.etcd.failure() {
-            found.push(Finding::new(FindingId::EtcdUnreachable, why));
-        }
-        if view.is_some_and(|view| view.foreign().next().is_some()) {
-            let message = "the endpoints belong to several clusters";
-            let finding = Finding::new(FindingId::TwoClusters, message);
-            found.push(finding.with_fix(advice!("{} says which etcd to stop", Query::Status)));
-        }
-        found.extend(problems(&apiservers, &leases));
-        Self {
-            name: spec.name.clone(),
-            cluster_id: view.map(|view| view.cluster_id),
-            unused_are_leaving: unused.iter().all(is_leaving),
-            unused,
-            apiservers,
-            leases,
-            problems: found,
-        }
-    }
-}
-
-/// Returns the voting members none of whose client URLs is used.
-fn unused(view: &ClusterView, used: &[ClientUrl]) -> Vec<String> {
-    let voters = view.voters();
-    voters
-        .filter(|member| !member.info.client_urls.iter().any(|url| used.contains(url)))
-        .map(|member| member.info.display_name())
-        .collect()
-}
 
 /// Finds the apiservers that send requests to a second cluster.
 pub(crate) fn second_cluster_users(apiservers: &[ApiserverRow], strays: &[Stray]) -> Vec<Finding> {

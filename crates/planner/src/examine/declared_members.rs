@@ -13,11 +13,11 @@ use crate::request::{AddRequest, Backup, SnapshotRequest, WorkflowRequest};
 
 /// Only the operator can tell whether the cluster file is wrong, or the cluster has split.
 fn merge_clusters() -> Fix {
-    let save = SnapshotRequest::Save("FILE".to_owned());
-    let restore = WorkflowRequest::restore(Backup::in_file("FILE"), &["--replace-running"]);
+    let save = SnapshotRequest::SaveFromEndpoint;
+    let restore = WorkflowRequest::restore_over_running(Backup::in_file("FILE"));
     advice!(
         "take the other clusters' hosts out of the cluster file. If they are meant to be one \
-         cluster, each has writes that the others lack: save each with {} --endpoints URL, stop \
+         cluster, each has writes that the others lack: save each with {}, stop \
          etcd where the data is not wanted, then run {} with the snapshot that is to stay",
         save,
         restore

@@ -11,7 +11,7 @@ use crate::findings::{Finding, FindingId};
 pub struct Overview {
     /// etcd.
     pub cluster: ClusterStatus,
-    /// The apiservers that are known to exist. `apiserver status` also reports nodes that have
+    /// The apiservers that are known to exist. `status` also reports nodes that have
     /// none.
     pub apiservers: Vec<ApiserverRow>,
     /// The leaders of the controller managers and schedulers.

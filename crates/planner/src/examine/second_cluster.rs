@@ -83,7 +83,7 @@ pub fn advice(strays: &[Stray], has_quorum: bool) -> Option<Fix> {
             "On {} now: move etcd's manifest away and restart the kubelet, or stop etcd's unit. \
              Then start the members that are down; if their data is lost: {}",
             names(|_| true).join(", "),
-            WorkflowRequest::recover(&[])
+            WorkflowRequest::recover()
         ));
     }
     let node = &first.node;

@@ -197,7 +197,7 @@ impl ClusterStatus {
             return None;
         }
         if self.is_outvoted_by_leftovers() {
-            let fix = Fix::request(WorkflowRequest::recover(&[]));
+            let fix = Fix::request(WorkflowRequest::recover());
             return Some(fix.when("Because the entries without a process leave no majority"));
         }
         let first = down.first()?;
@@ -218,10 +218,10 @@ impl ClusterStatus {
             }
             (true, ..) => Fix::request(Request::Remove(RemoveRequest::new(who))).when(is_lost),
             (false, 1, _) if !first.started => {
-                Fix::request(WorkflowRequest::recover(&["--without", who]))
+                Fix::request(WorkflowRequest::recover_without(&[who]))
                     .when(format!("If {name} never starts"))
             }
-            (false, ..) => Fix::request(WorkflowRequest::recover(&[]))
+            (false, ..) => Fix::request(WorkflowRequest::recover())
                 .when("If the members that are down have lost their data"),
         })
     }

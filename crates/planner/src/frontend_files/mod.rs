@@ -1,4 +1,4 @@
-//! Renders the files of a node's front end, for each kind: what `frontend write` prints and
+//! Renders the files of a node's front end, for each kind: what `render frontend` prints and
 //! `frontend install` puts on nodes.
 //!
 //! Invariant: pure. Facts about a node (its CA, its hosts file, whether its kernel has IPVS) are

@@ -25,7 +25,7 @@ fn restore_advice() -> Fix {
     advice!(
         "stop the clients, then: {}, then: {}",
         SnapshotRequest::Save("etcd.db".into()),
-        WorkflowRequest::restore(Backup::in_file("etcd.db"), &["--replace-running"])
+        WorkflowRequest::restore_over_running(Backup::in_file("etcd.db"))
     )
 }
 

@@ -50,7 +50,7 @@ pub fn ensure_no_removed_host(
     plan: &Plan,
 ) -> Result<(), Refusal> {
     // A move asks for etcd on the hosts that the file has for it.
-    if request.clone().with_current_name().command == "etcd move" {
+    if request.command == "etcd move" {
         return Ok(());
     }
     let comes_back = |host: &RemovedHost| {
@@ -108,7 +108,7 @@ fn gives_access(step: &Step, name: &NodeName) -> bool {
 
 /// Returns the sections of the cluster file that a command has put into effect once it has succeeded.
 pub fn sections_of(request: &Request, plan: &Plan, edits_file: bool) -> Vec<Section> {
-    match request.clone().with_current_name().command.as_str() {
+    match request.command.as_str() {
         "apply" if plan.postponed.is_empty() => Section::ALL.into(),
         "apply" => vec![Section::FrontEnd, Section::Backup],
         "member restart" if request.has_option("settings") => vec![Section::Etcd],

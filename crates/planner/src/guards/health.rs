@@ -98,7 +98,7 @@ pub fn no_quorum(quorum_status: QuorumStatus) -> Refusal {
     );
     let fix = advice!(
         "start the missing members; if their data is lost: {}",
-        WorkflowRequest::recover(&[])
+        WorkflowRequest::recover()
     );
     Refusal::new(RefusalId::NoQuorum, what, fix)
 }
@@ -125,7 +125,7 @@ pub fn ensure_no_alarm(view: &ClusterView) -> Result<(), Refusal> {
 }
 
 /// What ends an alarm.
-pub fn alarm_fix(view: &ClusterView, alarm: &Alarm) -> Fix {
+pub(crate) fn alarm_fix(view: &ClusterView, alarm: &Alarm) -> Fix {
     match view
         .member(alarm.member)
         .map(|member| member.info.display_name())

@@ -80,7 +80,7 @@ fn plan_of(
     );
     let notes = live.changes.iter().chain(&live.skipped);
     Plan {
-        command: "kubeadm update".into(),
+        command: "config upload".into(),
         headline: format!("update kubeadm's configuration of cluster {}", spec.name),
         steps: Vec::from_iter((!live.changes.is_empty()).then_some(step)),
         checked: Vec::new(),

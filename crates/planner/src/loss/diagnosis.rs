@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::remains::{FoundData, MemberData, StartFiles};
+use etcdha_model::request::{RecoverOptions, RestoreOptions};
 use etcdha_model::{ClusterSpec, NodeName, Refusal, Topology};
 
 use super::data;
@@ -210,29 +211,28 @@ impl Repair {
     /// Returns what the operator has to do for this repair, unless that is nothing.
     pub fn advice(&self, spec: &ClusterSpec) -> Option<Fix> {
         let backup = Backup::of(spec);
-        let restore = WorkflowRequest::restore(backup.clone(), &[]);
-        let recover = WorkflowRequest::recover;
+        let restore = WorkflowRequest::restore(backup.clone());
         Some(match self {
             Self::Nothing => return None,
             Self::PutFilesBack => Fix::request(WorkflowRequest::RestoreFiles(Some(backup))),
             Self::Replace(names) => {
-                let commands = names.iter().map(|name| {
-                    Request::Replace {
-                        old: name.clone(),
-                        new: name.clone(),
-                    }
-                    .to_string()
-                });
-                Fix::action(Vec::from_iter(commands).join(" and "))
+                let mut fix = Fix::default();
+                let commands =
+                    Vec::from_iter(names.iter().map(|it| fix.quote(Request::replace(it))));
+                Fix {
+                    action: Some(commands.join(" and ")),
+                    ..fix
+                }
             }
-            Self::Start(names) if names.is_empty() => {
-                Fix::request(recover(&[])).when("if no majority of the members comes back")
+            Self::Start(names) if names.is_empty() => Fix::request(WorkflowRequest::recover())
+                .when("if no majority of the members comes back"),
+            Self::Start(names) => {
+                let names = listed(names, ", ");
+                etcdha_model::advice!(
+                    "start etcd on {names}; if it does not start: {}",
+                    WorkflowRequest::recover()
+                )
             }
-            Self::Start(names) => Fix::action(format!(
-                "start etcd on {}; if it does not start: {}",
-                listed(names, ", "),
-                recover(&[])
-            )),
             Self::UseMovedData {
                 node,
                 expected,
@@ -245,43 +245,47 @@ impl Repair {
                 if *has_started_empty {
                     // A restore by hand looks the same, so the present data must survive this advice.
                     // Without the reboot, an apiserver would keep what it has read from that data.
-                    Fix::action(format!(
+                    etcdha_model::advice!(
                         "on {node}, stop etcd, copy {expected}/member to another disk, and {swap}, \
-                         then: reboot {node}; if etcd does not start: {restore}"
-                    ))
+                         then: reboot {node}; if etcd does not start: {}",
+                        restore
+                    )
                     .when("unless you have replaced that data on purpose")
                 } else {
                     Fix::request(restore).after(format!("on {node}, stop etcd and {swap}"))
                 }
             }
             Self::SetEmptyStartAside(name) => {
-                Fix::request(recover(&["--started-empty", name.as_str()]))
+                let options = RecoverOptions {
+                    started_empty: Some(name.clone()),
+                    ..RecoverOptions::default()
+                };
+                Fix::request(WorkflowRequest::Recover(options))
                     .when(format!("if {name} has started on an empty disk"))
             }
-            Self::Recover { without } => {
-                let names = listed(without, ",");
-                let flags = ["--without", &names];
-                Fix::request(recover(if without.is_empty() { &[] } else { &flags }))
-                    .when("if no majority of the members comes back")
-            }
+            Self::Recover { without } => Fix::request(WorkflowRequest::recover_without(without))
+                .when("if no majority of the members comes back"),
             Self::RebuildFromDisks { .. } => {
-                let files = backup.location.as_deref().unwrap_or("BACKUP");
-                let flags = ["--files-from", files, "--identity", "FILE"];
-                Fix::request(WorkflowRequest::restore(Backup::in_file("rescued.db"), &flags)).after(format!(
+                let options = RestoreOptions {
+                    files_from: Some(backup),
+                    ..RestoreOptions::default()
+                };
+                let backup = Backup::in_file("rescued.db");
+                Fix::request(WorkflowRequest::Restore { backup, options }).after(etcdha_model::advice!(
                     "save what is on the disks: {}; move the members' data directories away, and run \
                      kubeadm reset on each master that is set up",
-                    recover(&["--save-only"])
+                    WorkflowRequest::rescue()
                 ))
             }
             Self::ReachHosts(names) => {
                 let remaining = spec.etcd_members().any(|it| !names.contains(&it.name));
-                let (names, commas) = (listed(names, ", "), listed(names, ","));
-                let flags = if remaining {
-                    ["--without", &commas]
-                } else {
-                    ["--member", "NAME=ADDRESS"]
+                let options = RestoreOptions {
+                    without: if remaining { names.clone() } else { Vec::new() },
+                    needs_new_hosts: !remaining,
+                    ..RestoreOptions::default()
                 };
-                Fix::request(WorkflowRequest::restore(backup, &flags))
+                let names = listed(names, ", ");
+                Fix::request(WorkflowRequest::Restore { backup, options })
                     .when(format!("if {names} can't be brought back"))
             }
             Self::UseBackup => Fix::request(restore),

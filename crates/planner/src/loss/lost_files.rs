@@ -323,7 +323,7 @@ impl Losses {
             let what = "etcdha can reach and control no master or member that has its data";
             let fix = advice!(
                 "if all masters are lost: {}; otherwise {} says what is wrong",
-                WorkflowRequest::restore(Backup::with_files(), &[]),
+                WorkflowRequest::restore(Backup::with_files()),
                 Query::Doctor
             );
             return Err(Refusal::new(RefusalId::HostUnexpected, what, fix));

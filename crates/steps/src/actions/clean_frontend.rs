@@ -1,4 +1,4 @@
-//! Removes a node's front end, also from its kernel, by running `frontend clean` there.
+//! Removes a node's front end, also from its kernel, by running `frontend remove --this-host` there.
 
 use std::fmt;
 

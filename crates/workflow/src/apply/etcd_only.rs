@@ -26,7 +26,7 @@ use crate::{Cluster, ObserveError, maintenance};
 fn starts_empty_note() -> String {
     format!(
         "The cluster starts empty. To start from a backup, run {} instead.",
-        WorkflowRequest::restore(Backup::by_default(), &[])
+        WorkflowRequest::restore(Backup::by_default())
     )
 }
 

@@ -38,7 +38,8 @@ struct StoredMember {
     others: Vec<MemberInfo>,
 }
 
-/// Like [`read_hosts`](super::read_hosts), for hosts that may be damaged.
+/// Reads several hosts of one cluster, which may be damaged. A control plane node need not run etcd.
+/// The caller ends with [`finish`](super::finish).
 ///
 /// # Errors
 /// A host is damaged, and nothing else describes it.

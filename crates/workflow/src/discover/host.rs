@@ -74,7 +74,7 @@ pub struct HostReading {
 ///
 /// # Errors
 /// [`InitError`]; nothing is guessed that decides how a member runs.
-pub fn read_host(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError> {
+pub(super) fn read_host(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError> {
     let etcd = host.path(Path::new(MANIFESTS).join("etcd.yaml"));
     if files::read_optional(&etcd)?.is_none() && service::find(host)?.is_none() {
         ensure_not_removed(host, Path::new("/var/lib/etcd"))?;
@@ -90,11 +90,11 @@ pub fn read_host(host: &Host, overrides: &Overrides) -> Result<HostReading, Init
     Ok(finish(reading, topology_note))
 }
 
-/// Like [`read_host`], for a command that has no cluster file and has to work on a damaged master.
+/// Reads a host for a command that has no cluster file and has to work on a damaged master.
 /// Such a host stays a master, although the manifest of its apiserver is missing or invalid.
 ///
 /// # Errors
-/// As [`read_host`], if it is etcd's own files that can't be read.
+/// [`InitError`], if it is etcd's own files that can't be read.
 pub fn read_damaged_host(host: &Host) -> Result<HostReading, InitError> {
     let overrides = Overrides::default();
     let result = read_host(host, &overrides);
@@ -110,16 +110,6 @@ pub fn read_damaged_host(host: &Host) -> Result<HostReading, InitError> {
         return result;
     };
     with_etcd(host, &etcd, &collect_hints(host, &overrides, None)?, true)
-}
-
-/// Like [`read_host`], for several hosts of one cluster. A control plane node need not run etcd.
-/// The caller ends with [`finish`].
-///
-/// # Errors
-/// [`InitError`], for example if two hosts contradict each other.
-pub fn read_hosts(hosts: &[Host], overrides: &Overrides) -> Result<HostReading, InitError> {
-    let readings = hosts.iter().map(|host| read_any(host, overrides));
-    combine(readings.collect::<Result<_, _>>()?)
 }
 
 pub(super) fn combine(readings: Vec<HostReading>) -> Result<HostReading, InitError> {

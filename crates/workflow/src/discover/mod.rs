@@ -25,7 +25,7 @@ mod write;
 
 pub use damaged::read_despite_damage;
 pub use error::InitError;
-pub use host::{HostReading, finish, read_damaged_host, read_host, read_hosts};
+pub use host::{HostReading, finish, read_damaged_host};
 pub use merge::Contradiction;
 pub use other_members::{add_other_members, cluster_of_members};
 pub use overrides::Overrides;

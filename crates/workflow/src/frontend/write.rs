@@ -229,7 +229,7 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
         ));
     }
     Ok(Plan {
-        command: "frontend write".to_owned(),
+        command: "render frontend".to_owned(),
         headline: format!("write the front end's files of {}", request.member.name),
         steps,
         checked: Vec::new(),

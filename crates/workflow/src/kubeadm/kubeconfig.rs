@@ -133,7 +133,7 @@ fn servers(spec: &Cluster, named: Option<Endpoint>) -> Vec<(String, Endpoint, bo
         .outside()
         .map(|it| at(it.ip(), it.port()));
     let is_outside = |it: &Endpoint| match spec.frontend.vip {
-        // keepalived's address, from `frontend write`.
+        // keepalived's address, from `render frontend`.
         Some(_) => spec.frontend.proxy.interface.is_some(),
         None => endpoint_owner(spec, it).is_none(),
     };

@@ -1,4 +1,4 @@
-//! Collects the facts for `alarm list` and `alarm disarm`.
+//! Collects the facts for `etcd disarm`.
 
 use etcdha_clients::etcd::{ClusterAccess, Connection, observe_settled, verify_consistency};
 use etcdha_inventory::{Fact, Inventory};
@@ -15,7 +15,7 @@ use crate::ObserveError;
 ///
 /// # Errors
 /// No quorum answers.
-pub async fn observe(access: &ClusterAccess) -> Result<ClusterView, ObserveError> {
+async fn observe(access: &ClusterAccess) -> Result<ClusterView, ObserveError> {
     let mut view = observe_settled(access).await?;
     alarm::ensure_quorum(&view)?;
     let alarms = Connection::to_any(&view.live_endpoints(), access)

@@ -1,4 +1,4 @@
-//! `manifest etcd` and `manifest systemd`: render one host's files from the cluster file.
+//! `render static-pod` and `render systemd`: render one host's files from the cluster file.
 
 use std::io;
 use std::path::Path;

@@ -5,7 +5,7 @@ mod declare;
 pub(crate) mod departure;
 pub mod phases;
 mod remove;
+pub mod replace;
 pub mod repoint;
-pub mod resize;
 pub mod schedule;
 pub mod update;

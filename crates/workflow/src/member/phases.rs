@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::{Context, Events};
-use etcdha_model::etcd::ClusterView;
 use etcdha_model::{MemberSpec, counted};
 use etcdha_planner::commands::add::two_voters_note;
 use etcdha_planner::commands::remove::RemoveSummary;
@@ -193,23 +192,6 @@ impl MemberChange {
         let phases = declare.into_iter().chain([Phase::Add(request)]).collect();
         Self::plan("member add", phases, targets, access).await
     }
-
-    /// The change for a cluster that already has the size that `command` asks for.
-    pub(crate) fn none(command: &str, view: &ClusterView, access: &ClusterAccess) -> Self {
-        Self {
-            plan: Plan {
-                command: command.to_owned(),
-                headline: format!(
-                    "there are {}",
-                    counted(view.voters().count(), "voting member")
-                ),
-                ..Plan::default()
-            },
-            targets: Vec::new(),
-            phases: Vec::new(),
-            access: access.clone(),
-        }
-    }
 }
 
 impl<P: Predicted> MemberChange<P> {
@@ -239,11 +221,6 @@ impl<P: Predicted> MemberChange<P> {
             phases: planned,
             access: access.clone(),
         })
-    }
-
-    /// True for a command that needs no phase. The plan's headline says why.
-    pub fn is_unneeded(&self) -> bool {
-        self.phases.is_empty()
     }
 
     /// The results of a plan without steps.

@@ -8,7 +8,7 @@ use etcdha_inventory::{Fact, Inventory, Part, PendingRemovals};
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::{MemberSpec, Role};
 use etcdha_planner::commands::remove::{self, Leaving};
-use etcdha_planner::commands::{replace, size};
+use etcdha_planner::commands::replace;
 use etcdha_planner::examine::second_cluster::explain;
 use etcdha_planner::guards::known::require_cluster;
 use etcdha_planner::request::{RepointRequest, ServerSelection};
@@ -96,7 +96,7 @@ async fn apiservers(
     earlier: &[Step],
 ) -> Result<Option<Repointing>, ObserveError> {
     let names = apiservers_using(&request.spec, &leaving.client_urls)?;
-    let commands = [remove::COMMAND, replace::COMMAND, size::SHRINK];
+    let commands = [remove::COMMAND, replace::COMMAND];
     let names = unverified_first(&request.spec, &request.receipts, &commands, names);
     if names.is_empty() {
         return Ok(None);

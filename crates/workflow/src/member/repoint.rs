@@ -1,4 +1,4 @@
-//! Collects the inventory for `apiserver repoint`, `apiserver rollback` and `topology move`.
+//! Collects the inventory for `etcd repoint`, `etcd repoint --servers previous` and `etcd move`.
 
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_inventory::{Fact, Inventory};
@@ -35,7 +35,7 @@ pub async fn observe(
 /// Collects the members that are to join, and the apiservers that are to use them.
 ///
 /// # Errors
-/// As for `member add` and `apiserver repoint`.
+/// As for `member add` and `etcd repoint`.
 pub async fn observe_move(
     members: &MemberAddRequest,
     apiservers: &ApiserverRequest,

@@ -1,7 +1,7 @@
 //! Packages bring programs, units and container images to hosts without a network.
 //!
 //! [`open()`] verifies a source, [`observe()`] finds what hosts have of it, and the steps
-//! read from [`Packages::contents`]. `bundle packages` uses [`collect()`] and [`store()`].
+//! read from [`Packages::contents`]. `node packages` uses [`collect()`] and [`store()`].
 //!
 //! Invariant: every byte is verified before the first change, and again on each host. A kubelet or
 //! a container runtime that is in use is never replaced.

@@ -313,7 +313,7 @@ impl Run {
         );
         let fix = format!(
             "run `etcdha {}` again yourself, with the cluster file of {other}",
-            receipt.command_to_type()
+            receipt.command()
         );
         Err(Refusal::new(RefusalId::OtherCluster, what, fix))
     }

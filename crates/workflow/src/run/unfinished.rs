@@ -69,7 +69,7 @@ pub(super) fn find(
 }
 
 /// True if `request` repeats that of a receipt. Its flags may differ, because advice adds some.
-/// `planned` is the `command` of its plan, which `cluster grow` shares with `member add`.
+/// `planned` is the `command` of its plan, which `member replace` shares with `member add`.
 pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Receipt) -> bool {
     let is_same_plan =
         [Some(request.command.as_str()), planned].contains(&Some(&receipt.plan.command));
@@ -87,16 +87,12 @@ pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Rece
     // A reset is the way out of a cluster that could not be created, or a host that could not join.
     let is_way_out = request.command == RESET && earlier.command == APPLY;
     // An upgrade that has stopped half way can also be taken back.
-    let is_way_back = request.command == "downgrade" && needs_snapshot(&receipt.plan);
+    let is_way_back = request.command == "etcd downgrade" && needs_snapshot(&receipt.plan);
     // A database that is too large even without its history needs a higher quota first.
     let is_for_space = request.command == "member restart" && earlier.has_option("nospace");
     // `apply` can't finish a master whose member somebody has left as a learner.
     let is_for_join = request.command == "member promote" && earlier.command == APPLY;
-    // `certs rotate` continues what was begun under its former name, and the other way round.
-    let is_rotation = [&request.command, &earlier.command]
-        .iter()
-        .all(|command| command.starts_with("certs rotate"));
-    let is_way_out = is_way_out || is_rotation || is_way_back || is_for_space || is_for_join;
+    let is_way_out = is_way_out || is_way_back || is_for_space || is_for_join;
     (is_same_plan || is_way_out || earlier.command == request.command) && is_same_target
 }
 
@@ -157,7 +153,7 @@ impl fmt::Display for Unfinished {
             (_, Some(_)) => "is unfinished: it stopped",
         };
         let step = receipt.steps.iter().rposition(|it| it.state.has_begun());
-        write!(f, "`etcdha {}`", receipt.command_to_type())?;
+        write!(f, "`etcdha {}`", receipt.command())?;
         write!(
             f,
             " ({}, started {:.0}",
@@ -294,7 +290,7 @@ mod tests {
         for (now, planned, expected) in [
             (request("member add", &[]), None, true),
             (request("member add", &["m3"]), None, true),
-            (request("cluster grow", &[]), Some("member add"), true),
+            (request("member replace", &[]), Some("member add"), true),
             (request("member add", &["m4"]), Some("member add"), false),
             (
                 request("member replace", &["m2"]),

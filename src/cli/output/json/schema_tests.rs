@@ -25,17 +25,17 @@ fn schema() -> Value {
         };
     }
     let mut kinds = kinds![
-        AlarmList ApiserverRepointResult ApiserverStatus ApplyResult
+        ApiserverRepointResult ApplyResult
         Bundle BundleList CertificateCheck CertificateIssue
         CertificateList CertificateRequestList CertificateRevocation CertificateSigning
-        ChangeResult ClusterFile ClusterStatus ConfigCheck
+        ChangeResult ClusterFile ClusterStatus
         DoctorReport FrontendCheck FrontendDrainPlan FrontendDrains
-        FrontendLint FrontendNodes FrontendPlan FrontendRemoval
-        FrontendSetup FrontendStatus KubeadmConfig ManifestLint
+        FrontendNodes FrontendPlan FrontendRemoval
+        FrontendSetup FrontendStatus KubeadmConfig
         MemberAddResult MemberList MemberRemoveResult MemberRoleResult
         NodeCheck NodeCleaning Packages Plan
         ResetResult SnapshotClusterRestore SnapshotDrill SnapshotDrillPlan
-        SnapshotHashKv SnapshotInspection SnapshotList SnapshotPruning
+        SnapshotInspection SnapshotList SnapshotPruning
         SnapshotRestore SnapshotSavePlan SnapshotSaved SnapshotStatus BackupKey
         SnapshotVerification SystemdUnit TopologyMoveResult UndoPlan
         SnapshotExtraction RebuildResult FileRestoreResult

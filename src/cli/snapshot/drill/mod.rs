@@ -71,13 +71,7 @@ pub(super) struct DrillArgs {
     identity: Option<PathBuf>,
 
     /// The etcd to boot [default: the first one in PATH]
-    #[arg(
-        long = "etcd-binary",
-        alias = "etcd",
-        env = "ETCDHA_ETCD",
-        value_name = "FILE",
-        help_heading = "Target"
-    )]
+    #[arg(long = "etcd-binary", value_name = "FILE", help_heading = "Target")]
     etcd: Option<PathBuf>,
 
     /// Directory to restore in. Use a disk like etcd's to get a realistic recovery time
@@ -95,7 +89,7 @@ pub(super) struct DrillArgs {
     spot_key: Vec<SpotKey>,
 
     /// Time limit for the whole drill, such as 90s or 30m
-    #[arg(long = "wait", alias = "deadline", env = "ETCDHA_DEADLINE", value_name = "DURATION", default_value = "30m", value_parser = parse_deadline,
+    #[arg(long = "wait", value_name = "DURATION", default_value = "30m", value_parser = parse_deadline,
         help_heading = "Behaviour")]
     deadline: Duration,
 

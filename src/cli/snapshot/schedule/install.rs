@@ -26,6 +26,7 @@ use super::job::JobOptions;
 use crate::cli::args::{ChangeArgs, is_stdout};
 use crate::cli::change::{Change, Changed, Results, Scope};
 use crate::cli::cluster_source;
+use crate::cli::doctor::RepairCall;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -124,8 +125,6 @@ pub(super) struct InstallArgs {
     /// Only these nodes of the cluster file, comma-separated
     #[arg(
         long = "node",
-        alias = "nodes",
-        env = "ETCDHA_NODES",
         value_name = "NODE",
         value_delimiter = ',',
         help_heading = "Target"
@@ -140,13 +139,7 @@ pub(super) struct InstallArgs {
 
     /// Write the files to this directory of this machine instead of installing them on the
     /// members, or print them with -
-    #[arg(
-        long = "out",
-        alias = "dir",
-        env = "ETCDHA_DIR",
-        value_name = "DIR",
-        help_heading = "Target"
-    )]
+    #[arg(long = "out", value_name = "DIR", help_heading = "Target")]
     dir: Option<PathBuf>,
 
     /// File with the store's credentials, for systemd: AWS_ACCESS_KEY_ID=… on a line; mode 0600
@@ -161,16 +154,25 @@ pub(super) struct InstallArgs {
     #[arg(long, value_name = "ADDRESS", default_value_t = METRICS_LISTEN, help_heading = "Output")]
     metrics_listen: SocketAddr,
 
-    /// The former spelling of --out -
-    #[arg(long, hide = true)]
-    print: bool,
-
     /// Longest wait for the first snapshot on each host
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration, help_heading = "Behaviour")]
     wait: Duration,
 
     #[command(flatten)]
     change: ChangeArgs,
+}
+
+impl InstallArgs {
+    pub(super) fn for_repair(call: &RepairCall<'_>) -> Result<Self, CliError> {
+        let mut args: Self = call.defaults()?;
+        args.job.etcd = call.shared.etcd.clone();
+        args.job.state = call.shared.state.clone();
+        Ok(Self {
+            wait: call.wait(),
+            change: call.shared.change,
+            ..args
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -182,7 +184,7 @@ enum Kind {
 
 impl InstallArgs {
     fn prints(&self) -> bool {
-        self.print || self.dir.as_deref().is_some_and(is_stdout)
+        self.dir.as_deref().is_some_and(is_stdout)
     }
 
     fn directory(&self) -> Option<&Path> {

@@ -10,6 +10,8 @@ mod run;
 
 use clap::{Args, Subcommand};
 
+use crate::cli::doctor::RepairCall;
+use crate::cli::error::CliError;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -19,6 +21,14 @@ use crate::cli::session::Session;
 pub(super) struct ScheduleArgs {
     #[command(subcommand)]
     command: ScheduleCommand,
+}
+
+impl ScheduleArgs {
+    pub(super) fn for_repair(call: &RepairCall<'_>) -> Result<Self, CliError> {
+        Ok(Self {
+            command: ScheduleCommand::Install(install::InstallArgs::for_repair(call)?.into()),
+        })
+    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -174,7 +174,7 @@ impl Findings<'_> {
             let fix = format!(
                 "if the other members work: {}, which sets that data aside; if none does: {}",
                 WorkflowRequest::ReplaceMember("NAME".into()),
-                WorkflowRequest::recover(&[])
+                WorkflowRequest::recover()
             );
             self.warn(Rule::Leftovers, what, fix);
         }

@@ -169,7 +169,7 @@ impl ComponentPod {
     }
 
     /// An apiserver that uses only its own member is followed by one that does the same. Any other
-    /// list names the members of today, so kubeadm's is used, as `apiserver repoint` expects.
+    /// list names the members of today, so kubeadm's is used, as `etcd repoint` expects.
     fn adapt_etcd_servers(&mut self, change: &HostChange<'_>, rendered: &Self) {
         let is_local = |url: &str| server_of(url).is_some_and(|(_, at)| at.host.is_loopback());
         let single = self.flag("etcd-servers");

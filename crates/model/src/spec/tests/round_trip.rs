@@ -170,7 +170,8 @@ fn relative_paths_start_at_the_file() {
 }
 
 fn words() -> impl Strategy<Value = String> {
-    "[ -~]{1,12}|\\PC{1,8}|null|true|3\\.5|0x10|a: b|# c|\\[x\\]"
+    // U+FFFD stands for a byte that could not be decoded, so no value may have it.
+    "[ -~]{1,12}|[\\PC&&[^\u{fffd}]]{1,8}|null|true|3\\.5|0x10|a: b|# c|\\[x\\]"
 }
 
 fn arbitrary_member() -> impl Strategy<Value = (bool, u8, Vec<String>, Option<String>)> {

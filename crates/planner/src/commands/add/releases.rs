@@ -77,8 +77,7 @@ pub(super) fn check_hosts(spec: &ClusterSpec, facts: &Facts) -> Result<(), Refus
                 "{} has etcd {release}, but would get the flags of {declared}",
                 host.name
             );
-            let fix =
-                format!("set etcd.version to {release} in the cluster file, or --etcd-version");
+            let fix = format!("set etcd.version to {release} in the cluster file");
             return Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
         }
     }
@@ -154,8 +153,7 @@ fn check_compatible(
             ),
             JoiningRelease::Declared(_) => (
                 format!("the cluster runs etcd {cluster}, the cluster file asks for {joining}"),
-                format!("set etcd.version to {cluster} in the cluster file, or --etcd-version")
-                    .into(),
+                format!("set etcd.version to {cluster} in the cluster file").into(),
             ),
         };
         return Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
@@ -171,7 +169,7 @@ fn check_compatible(
     );
     let how = match found {
         JoiningRelease::Installed(_) => format!("install it on {name}"),
-        JoiningRelease::Declared(_) => format!("--etcd-version {forgets}"),
+        JoiningRelease::Declared(_) => format!("set etcd.version to {forgets}"),
     };
     let fix = format!(
         "first {}; or grow with etcd {forgets}: {how}",

@@ -62,7 +62,7 @@ pub fn has_cluster(name: &NodeName, found: &str) -> Refusal {
     let fix = advice!(
         "to keep that cluster, correct the cluster file or run {}; to start a new one, run {}, \
          and move any other files out of etcd's data directory",
-        WorkflowRequest::restore(Backup::by_default(), &[]),
+        WorkflowRequest::restore(Backup::by_default()),
         WorkflowRequest::Reset
     );
     Refusal::new(RefusalId::ClusterExists, what, fix)

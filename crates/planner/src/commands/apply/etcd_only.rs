@@ -59,7 +59,7 @@ pub fn is_creation_due(
     let fix = advice!(
         "to get the data back: {}; to start an empty cluster, stop etcd and remove {} and {} on \
          each host",
-        WorkflowRequest::restore(Backup::by_default(), &[]),
+        WorkflowRequest::restore(Backup::by_default()),
         service.unit.display().to_string(),
         service.environment_file.display().to_string()
     );
@@ -92,7 +92,7 @@ pub fn ensure_first_use(holder: Option<&NodeName>, is_ca_pending: bool) -> Resul
     let fix = advice!(
         "to get the cluster back: {}; to start an empty one with a new CA, delete pki.ca from \
          the cluster file",
-        WorkflowRequest::restore(Backup::with_files(), &[])
+        WorkflowRequest::restore(Backup::with_files())
     );
     Err(Refusal::new(RefusalId::ClusterExists, what, fix))
 }

@@ -109,7 +109,7 @@ pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, St
         "add a new CA to the etcd"
     };
     Ok(Planned {
-        plan: draft.finish("certs rotate-ca", what),
+        plan: draft.finish("certs rotate etcd-ca", what),
         own_chain,
         is_beginning: rotation.begin.is_some(),
         is_last,

@@ -34,12 +34,11 @@ impl Backup {
             location: Some(location),
             needs_identity: self.is_encrypted,
         };
-        let revision = self.revision.to_string();
-        let flags: &[&str] = if self.is_continued {
-            &["--at", &revision]
+        if self.is_continued {
+            WorkflowRequest::restore_at(backup, request::RestoreMoment::Revision(self.revision))
+                .into()
         } else {
-            &[]
-        };
-        WorkflowRequest::restore(backup, flags).into()
+            WorkflowRequest::restore(backup).into()
+        }
     }
 }

@@ -169,7 +169,7 @@ pub fn nothing_left(why: &[String], backup: Option<&Backup>) -> Refusal {
         Some(backup) => advice!("restore {}: {}", backup.describe(), backup.advice()),
         None => advice!(
             "restore the newest snapshot: {}",
-            WorkflowRequest::restore(crate::request::Backup::in_file("FILE"), &[])
+            WorkflowRequest::restore(crate::request::Backup::in_file("FILE"))
         ),
     };
     Refusal::new(RefusalId::NothingLeft, what, fix)

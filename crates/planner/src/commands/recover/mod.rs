@@ -24,4 +24,4 @@ pub use earlier::{EarlierRecovery, PastEvents};
 pub use releases::Releases;
 
 /// The command name of its plans in receipts.
-pub const COMMAND: &str = "cluster recover";
+pub const COMMAND: &str = "recover";

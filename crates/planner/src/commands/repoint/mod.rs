@@ -1,4 +1,4 @@
-//! Plans `apiserver repoint` and `apiserver rollback`: the manifest of one apiserver at a time is
+//! Plans `etcd repoint` and `etcd repoint --servers previous`: the manifest of one apiserver at a time is
 //! replaced, and it is verified to work before the next one follows.
 //!
 //! `desired.rs` renders the manifests that the collector then tries, `preflight.rs` has the refusals,

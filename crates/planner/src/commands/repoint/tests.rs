@@ -302,7 +302,7 @@ fn rollback_skips_nodes_that_were_never_repointed() {
     let mut observed = observed(&request);
     observed.nodes[1].desired = None;
     let plan = plan(&request, &observed).unwrap();
-    assert_eq!(plan.command, "apiserver rollback");
+    assert_eq!(plan.command, "etcd repoint --servers previous");
     assert!(plan.steps.iter().all(|step| step.on.name() == "m1"));
     assert_eq!(plan.notes, ["m2 was never repointed by etcdha."]);
 }

@@ -13,7 +13,7 @@ pub fn copy_instead_advice() -> Fix {
     advice!(
         "save from a running member: {}; where none is left, from the whole data directory: {}",
         SnapshotRequest::Save("FILE".into()),
-        WorkflowRequest::recover(&["--save-only"])
+        WorkflowRequest::rescue()
     )
 }
 

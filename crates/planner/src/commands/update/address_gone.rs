@@ -167,7 +167,7 @@ fn notes(observed: &LostAddress) -> Vec<String> {
             "All members have moved, so none finds another. This plan corrects their files. Two \
              more follow: the cluster is rebuilt from their disks, as by {}, and Kubernetes gets \
              the new addresses.",
-            WorkflowRequest::recover(&[])
+            WorkflowRequest::recover()
         ));
     }
     notes

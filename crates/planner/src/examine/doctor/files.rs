@@ -177,7 +177,7 @@ Chore::InstallAgain(service) => advice!("on {name}, delete what is left of {path
 Chore::PutBack => repair.after(format!("on {name}, put your own copy of {path} back")),
         Chore::WaitForApi => repair.when("once an apiserver is ready"),
         Chore::ChooseCluster => {
-            let restore = WorkflowRequest::restore(Backup::of(spec), &["--replace-running"]);
+            let restore = WorkflowRequest::restore_over_running(Backup::of(spec));
             advice!(
                 "if the masters were set up again by mistake, run kubeadm reset on them, then: {}; \
                  if {name} should join this cluster instead, run kubeadm reset there, then: {}",
@@ -189,7 +189,7 @@ Chore::PutBack => repair.after(format!("on {name}, put your own copy of {path} b
             let file = "rescued.db".to_owned();
             let mut saved = Backup::in_file(&file);
             saved.needs_identity = spec.backup.iter().any(|it| !it.recipients.is_empty());
-            let restore = WorkflowRequest::restore(saved, &["--replace-running"]);
+            let restore = WorkflowRequest::restore_over_running(saved);
             Fix::request(SnapshotRequest::Save(file))
                 .when(format!("now, and before anything restarts etcd on {name}"))
                 .followed_by(restore)

@@ -22,7 +22,7 @@ impl Examination {
                 .declared
                 .as_ref()
                 .map_or_else(Backup::with_files, Backup::of);
-            let fix = Fix::request(WorkflowRequest::restore(backup, &[]))
+            let fix = Fix::request(WorkflowRequest::restore(backup))
                 .when("to get the cluster back from its backup")
                 .or_else(advice!(
                     "to create an empty cluster: {}",

@@ -124,7 +124,7 @@ impl Examination {
                     .iter()
                     .any(|it| it.id == FindingId::NodeNotSetUp && is_about(it))
         };
-        let names = |command: &Command| command.arguments().iter().any(|it| it == name.as_str());
+        let names = |command: &Command| command.request.nodes().contains(&name.as_str());
         is_about(repair.cause)
             || repair
                 .commands
@@ -312,7 +312,7 @@ fn cost_of(request: &Request) -> Option<&'static str> {
         Request::Workflow(WorkflowRequest::Restore { .. }) => {
             "it discards all writes since the backup"
         }
-        Request::Workflow(WorkflowRequest::Recover { .. }) => {
+        Request::Workflow(WorkflowRequest::Recover(_)) => {
             "it discards the writes that only the missing members have"
         }
         Request::Remove(_) | Request::Replace { .. } | Request::Clean(_) => {

@@ -46,7 +46,7 @@ fn by_kubeadm(inventory: &Inventory) -> Option<Finding> {
          init has put there",
         place_of_data(inventory)
     );
-    let restore = WorkflowRequest::restore(Backup::of(inventory.declared.as_ref()?), &[]);
+    let restore = WorkflowRequest::restore(Backup::of(inventory.declared.as_ref()?));
     let fix = Fix::request(restore)
         .or_else("if kubeadm init has never finished, run kubeadm reset, and begin again");
     Some(Finding::new(FindingId::StartedEmpty, message).with_fix(fix))
@@ -80,8 +80,11 @@ fn by_schedules(inventory: &Inventory) -> Option<Finding> {
         location: Some(location(inventory, run)),
         needs_identity: run.files.is_some(),
     };
-    let fix = Fix::request(WorkflowRequest::restore(backup, &["--before-empty-start"]))
-        .or_else("if the cluster is meant to be new, see docs/reference/backups.md#histories");
+    let fix = Fix::request(WorkflowRequest::restore_at(
+        backup,
+        etcdha_model::request::RestoreMoment::BeforeEmptyStart,
+    ))
+    .or_else("if the cluster is meant to be new, see docs/reference/backups.md#histories");
     Some(Finding::new(FindingId::StartedEmpty, message).with_fix(fix))
 }
 

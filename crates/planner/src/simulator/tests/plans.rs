@@ -1,6 +1,6 @@
 //! The plan of each command on a usual cluster. A change of a planner shows here as a changed plan.
 //!
-//! `apply`, `member update` and `apiserver repoint` have such tests beside their planners.
+//! `apply`, `member update` and `etcd repoint` have such tests beside their planners.
 
 use etcdha_examples::name;
 use etcdha_inventory::{Fact, Inventory};
@@ -78,7 +78,6 @@ fn members() {
         (removal, 5),
         (Command::Replace { who: 2, with: 4 }, 3),
         (Command::Grow(3), 1),
-        (Command::Shrink(3), 5),
         (Command::EnableTls, 3),
     ] {
         let manifest = (command == Command::EnableTls).then_some(enable_tls::tests::POD);

@@ -47,7 +47,11 @@ pub async fn ensure_no_controller() -> Result<(), Refusal> {
 fn manual_controller_refusal(processes: &[Process]) -> Refusal {
     let is_controller = |process: &&Process| {
         let mut pairs = process.argv.windows(2);
-        pairs.any(|pair| pair[0] == "frontend" && (pair[1] == "run" || pair[1] == "care"))
+        pairs.any(|pair| {
+            pair[0] == "frontend"
+                && ["run", etcdha_steps::former_names::INSTALLED_FRONTEND_RUN]
+                    .contains(&pair[1].as_str())
+        })
     };
     let pids = processes.iter().filter(is_controller);
     let pids: Vec<_> = pids.map(|process| process.pid.to_string()).collect();
@@ -78,7 +82,7 @@ mod tests {
     #[test]
     fn the_refusal_names_the_controller_process() {
         let found = [
-            process(7, "etcdha frontend clean --yes"),
+            process(7, "etcdha frontend remove --this-host"),
             process(42, "/usr/local/bin/etcdha frontend care -c etcdha.yaml"),
         ];
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Collects the facts for `frontend install`, `frontend remove` and `frontend clean`. Their planners
+//! Collects the facts for `frontend install`, `frontend remove` and `frontend remove --this-host`. Their planners
 //! are in `commands/frontend/install` of the crate `planner`.
 
 mod controller;

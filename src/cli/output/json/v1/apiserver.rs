@@ -1,4 +1,4 @@
-//! `etcdha apiserver`.
+//! `etcdha etcd repoint`, and the apiservers in other reports.
 
 use serde::Serialize;
 
@@ -30,27 +30,6 @@ pub struct RepointedApiserver<'a> {
     pub changed: bool,
     /// The verification result.
     pub proof: Option<&'a str>,
-}
-
-/// The apiservers of a cluster.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(rename_all = "camelCase")]
-pub struct ApiserverStatus<'a> {
-    /// The cluster's name.
-    pub cluster: &'a str,
-    /// The cluster's id, hex.
-    pub cluster_id: Option<String>,
-    /// True if nothing is wrong.
-    pub healthy: bool,
-    /// Every apiserver of the cluster file.
-    pub apiservers: Vec<Apiserver>,
-    /// Voting members of etcd that none of them uses.
-    pub unused_members: &'a [String],
-    /// The leader leases of the scheduler and the controller manager.
-    pub leases: Vec<Leader>,
-    /// What is wrong, one line each.
-    pub problems: Vec<String>,
 }
 
 /// One apiserver.

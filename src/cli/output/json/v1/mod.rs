@@ -1,7 +1,6 @@
 //! Version 1 of the documents: one file per report, fields in camelCase, ids in hex, times in RFC
 //! 3339.
 
-mod alarm;
 mod apiserver;
 mod bundle;
 mod certs;
@@ -27,10 +26,7 @@ mod topology;
 mod total_loss;
 mod version;
 
-pub use alarm::{Alarm, AlarmList};
-pub use apiserver::{
-    Apiserver, ApiserverRepointResult, ApiserverStatus, Leader, RepointedApiserver,
-};
+pub use apiserver::{Apiserver, ApiserverRepointResult, Leader, RepointedApiserver};
 pub use bundle::{Bundle, BundleFile, BundleList, ImageArchive, PackageFile, Packages};
 pub use certs::{
     Certificate, CertificateCheck, CertificateFinding, CertificateIssue, CertificateItem,

@@ -53,7 +53,7 @@ pub fn plan(request: &InstallRequest, nodes: &[FrontEndHost]) -> Result<Plan, Re
         }
     }
     Ok(Plan {
-        command: "frontend install --remove".into(),
+        command: "frontend remove".into(),
         headline: format!(
             "take the front end away from {} of cluster {}",
             counted(selected.len(), "node"),
@@ -94,7 +94,7 @@ pub fn clean(
         }));
     }
     Ok(Plan {
-        command: "frontend clean".into(),
+        command: "frontend remove --this-host".into(),
         headline: "take the front end away from this node".into(),
         steps,
         checked: Vec::new(),

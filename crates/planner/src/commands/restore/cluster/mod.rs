@@ -33,8 +33,8 @@ pub use plan::{PlannedRestore, plan};
 pub use preflight::bump_after_earlier_restores;
 pub use undeclared::unknown_left_out;
 
-/// The `command` of its plans in receipts.
-pub const COMMAND: &str = "snapshot restore --cluster";
+/// The `command` of its plans in receipts, which tells them from those of a rebuild.
+pub const COMMAND: &str = "restore data";
 
 /// The default revision bump. It is what etcd recommends, exceeds what any cluster writes between
 /// two snapshots, and allows for nine billion such restores.

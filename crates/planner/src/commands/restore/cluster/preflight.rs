@@ -314,7 +314,7 @@ pub(super) fn ensure_not_restored_before(
         ));
     } else if lost.len() < observed.members.len() {
         // The others have no quorum to replace anybody with.
-        fix = fix.or_else(advice!("to keep it: {}", WorkflowRequest::recover(&[])));
+        fix = fix.or_else(advice!("to keep it: {}", WorkflowRequest::recover()));
     }
     Err(Refusal::new(RefusalId::RestoredBefore, what, fix))
 }

@@ -294,7 +294,7 @@ impl Repair {
         self.stays_without_quorum().then_some(format!(
             "too few members are known to run for a quorum, so those that were repaired \
                  could not be tried; fix: start the others, or if their data is lost, run {}",
-            WorkflowRequest::recover(&[])
+            WorkflowRequest::recover()
         ))
     }
 

@@ -78,7 +78,7 @@ pub fn ensure_silent(answers: &[(FormerPort, TcpProbeResult)]) -> Result<Option<
             let fix = advice!(
                 "if {host} is to go, switch it off; otherwise keep it in the cluster file, and \
                  run {}, which may lose nothing",
-                WorkflowRequest::recover(&[])
+                WorkflowRequest::recover()
             );
             return Err(Refusal::new(RefusalId::OldMasterServes, what, fix));
         }

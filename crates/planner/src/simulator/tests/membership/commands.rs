@@ -6,7 +6,7 @@ use etcdha_model::{NodeName, Refusal};
 use etcdha_steps::{Action, Plan, Step};
 
 use super::view;
-use crate::commands::{self, enable_tls, replace, roles, size, update};
+use crate::commands::{self, enable_tls, replace, roles, update};
 use crate::request::{AddRequest, RemoveRequest};
 use crate::rolling::Surroundings;
 use crate::{Options, PromoteRequest, Request};
@@ -17,11 +17,20 @@ pub(crate) enum Command {
     Add(u64),
     Promote(u64),
     MoveLeader(u64),
-    Remove { who: u64, allow_risk: bool },
-    Update { who: u64, allow_risk: bool },
-    Replace { who: u64, with: u64 },
+    Remove {
+        who: u64,
+        allow_risk: bool,
+    },
+    Update {
+        who: u64,
+        allow_risk: bool,
+    },
+    Replace {
+        who: u64,
+        with: u64,
+    },
+    /// Adds as many hosts at once as are missing for this number of voters.
     Grow(usize),
-    Shrink(usize),
     RestartOne(u64),
     RestartAll,
     EnableTls,
@@ -31,11 +40,7 @@ impl Command {
     pub(super) fn changes_members(self) -> bool {
         matches!(
             self,
-            Self::Add(_)
-                | Self::Remove { .. }
-                | Self::Replace { .. }
-                | Self::Grow(_)
-                | Self::Shrink(_)
+            Self::Add(_) | Self::Remove { .. } | Self::Replace { .. } | Self::Grow(_)
         )
     }
 
@@ -81,21 +86,25 @@ impl Command {
                 return commands::plan_phases(&phases, &options, inventory);
             }
             Self::Grow(voters) => {
-                let names = size::joining(
-                    inventory.declared.as_ref().unwrap(),
-                    view(inventory),
-                    voters,
-                )?;
+                let missing = voters.saturating_sub(view(inventory).voters().count());
+                let votes = |name: &NodeName| {
+                    view(inventory)
+                        .voters()
+                        .any(|it| it.info.name == name.as_str())
+                };
+                let hosts = inventory
+                    .declared
+                    .as_ref()
+                    .unwrap()
+                    .staying_members()
+                    .map(|it| it.name.clone());
+                let names = Vec::from_iter(hosts.filter(|name| !votes(name)).take(missing));
                 // Adding a member that votes already only performs the restart that is due.
                 add(if names.is_empty() {
                     vec![name(1)]
                 } else {
                     names
                 })
-            }
-            Self::Shrink(voters) => {
-                let phases = size::shrinking(inventory, voters, &RemoveRequest::default())?;
-                return commands::plan_phases(&phases, &options, inventory);
             }
             Self::RestartOne(who) => Request::Restart {
                 names: vec![name(who)],
@@ -130,8 +139,7 @@ impl Command {
             Self::Add(who) => votes(who),
             Self::Remove { who, .. } => has_left(who),
             Self::Replace { who, with } => votes(with) && (who == with || has_left(who)),
-            Self::Grow(size) => voters >= size,
-            Self::Shrink(size) => voters <= size,
+            Self::Grow(size) => voters >= size.min(inventory.hosts.len()),
             _ => true,
         };
         assert!(is_done, "{view:?}");

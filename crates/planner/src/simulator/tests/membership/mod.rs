@@ -48,11 +48,10 @@ fn cases() -> impl Strategy<Value = (Vec<Member>, Command)> {
             0 => Command::Add(who.max(voters + 1)),
             1 => Command::Promote(who.max(voters + 1)),
             2 => Command::MoveLeader(who),
-            3 => Command::Remove { who, allow_risk },
+            3 | 7 => Command::Remove { who, allow_risk },
             4 => Command::Update { who, allow_risk },
             5 => Command::Replace { who, with },
             6 => Command::Grow(size),
-            7 => Command::Shrink(size),
             8 => Command::RestartOne(who),
             9 => Command::RestartAll,
             _ => Command::EnableTls,
@@ -250,7 +249,7 @@ fn no_plan_loses_the_quorum_whoever_fails_next_and_wherever_it_is_killed() {
     // The test must not pass only because the planners have refused everything.
     let tallies = tallies.into_inner();
     assert!(
-        tallies.len() == 11 && tallies.values().all(|tally| tally.plans >= 10),
+        tallies.len() == 10 && tallies.values().all(|tally| tally.plans >= 10),
         "{tallies:?}"
     );
     for kind in [
@@ -263,7 +262,7 @@ fn no_plan_loses_the_quorum_whoever_fails_next_and_wherever_it_is_killed() {
     ] {
         assert!(tallies[kind].restarts > 0, "{kind}: {tallies:?}");
     }
-    for kind in ["Add", "Grow", "Remove", "Replace", "Shrink"] {
+    for kind in ["Add", "Grow", "Remove", "Replace"] {
         assert!(tallies[kind].kills > 0, "{kind}: {tallies:?}");
     }
 }

@@ -120,7 +120,7 @@ impl ExternalRepair {
                      run {}, or without a quorum {}",
                     start.setup.log_dir(spec, name).display(),
                     Request::replace(name),
-                    WorkflowRequest::recover(&[])
+                    WorkflowRequest::recover()
                 )),
             }
         }

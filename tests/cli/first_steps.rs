@@ -1,5 +1,6 @@
-//! The commands that have taken the place of several former ones, and the first steps of a user.
+//! The first steps of a user: help, `lint`, `history`, and the conventions that all commands share.
 
+use etcdha::cli::tree;
 use serde_json::Value;
 
 use crate::harness::{Sandbox, expect};
@@ -51,7 +52,7 @@ fn history_lists_a_change_and_that_it_was_undone() {
 }
 
 #[test]
-fn help_explains_an_id_and_lists_the_former_commands_on_request() {
+fn help_explains_an_id_and_lists_all_commands_on_request() {
     let sandbox = Sandbox::new();
     assert!(
         expect(0, sandbox.run("help locked"))
@@ -62,7 +63,7 @@ fn help_explains_an_id_and_lists_the_former_commands_on_request() {
     expect(2, sandbox.run("help no-such-id"));
     let all = expect(0, sandbox.run("help --all")).stdout;
     assert!(
-        all.contains("cluster recover") && !all.contains("kept-program"),
+        all.contains("snapshot schedule install") && !all.contains("kept-program"),
         "{all}"
     );
     assert!(expect(0, sandbox.run("help")).stdout.lines().count() <= 34);
@@ -113,15 +114,58 @@ fn every_command_takes_the_root_of_a_node() {
 }
 
 #[test]
-fn a_renamed_flag_does_not_take_the_variable_of_its_new_name() {
-    let with = |name| {
-        Sandbox::new()
-            .variable(name, "perhaps")
-            .run("certs gen")
-            .stderr
-    };
-    assert!(with("ETCDHA_REPLACE").contains("'perhaps' for '--force'"));
-    assert!(!with("ETCDHA_FORCE").contains("perhaps"));
+fn a_flag_takes_the_variable_of_its_long_name() {
+    let sandbox = Sandbox::new().variable("ETCDHA_FORCE", "perhaps");
+    let said = expect(2, sandbox.run("certs gen")).stderr;
+    assert!(said.contains("'perhaps' for '--force'"), "{said}");
+}
+
+/// Adds the commands, arguments and aliases at or below `command` that its help does not show.
+fn find_hidden(command: &clap::Command, parents: &str, found: &mut Vec<String>) {
+    let path = format!("{parents}{}", command.get_name());
+    if command.is_hide_set() {
+        return found.push(path);
+    }
+    found.extend(command.get_aliases().map(|it| format!("{parents}{it}")));
+    for arg in command.get_arguments() {
+        // A command that reaches no host hides its copies of the global flags for hosts.
+        if arg.is_hide_set() && !arg.is_global_set() {
+            found.push(format!("{path} {}", arg.get_id()));
+        }
+        let longs = arg.get_aliases().unwrap_or_default();
+        found.extend(longs.iter().map(|it| format!("{path} --{it}")));
+        if arg.get_all_short_aliases() != arg.get_visible_short_aliases() {
+            found.push(format!("{path}: a short alias of {}", arg.get_id()));
+        }
+        // The hidden values of a switch are the ways to write true and false in its variable.
+        let has_values = arg.get_action().takes_values();
+        for value in arg.get_possible_values().iter().filter(|_| has_values) {
+            let hidden = value
+                .get_name_and_aliases()
+                .skip(usize::from(!value.is_hide_set()));
+            found.extend(hidden.map(|it| format!("{path} {}={it}", arg.get_id())));
+        }
+    }
+    for inner in command.get_subcommands() {
+        find_hidden(inner, &format!("{path} "), found);
+    }
+}
+
+#[test]
+fn the_help_hides_only_what_programs_call() {
+    let mut found = Vec::new();
+    find_hidden(&tree(), "", &mut found);
+    let expected = [
+        "completions typed",
+        // The units that earlier releases have installed start it by this name.
+        "frontend care",
+        "kept-program",
+        "node serve",
+        "node arrived",
+        "node become-root",
+        "node sudo",
+    ];
+    assert_eq!(found, expected.map(|name| format!("etcdha {name}")));
 }
 
 #[test]
