@@ -115,8 +115,9 @@ fn subscribe(protocol: isize, groups: &[u32]) -> io::Result<Socket> {
 
 /// True for a route of the table `local` to one of these addresses.
 fn is_vip_route(message: Message<'_>, vips: &[IpAddr]) -> bool {
-    let route = route::codec::read_notification(message);
-    route.is_some_and(|destination| vips.contains(&destination))
+    // The socket has joined only groups of routes, so each of its messages is about one.
+    let route = route::codec::read_local(message).ok().flatten();
+    route.is_some_and(|route| vips.contains(&route.destination))
 }
 
 /// True for any change to our table. The first attribute of every nftables object names its table.

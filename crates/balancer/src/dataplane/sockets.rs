@@ -99,10 +99,7 @@ fn request(kind: u16, family: u8, id: &[u8; ID]) -> Request {
 /// The message is malformed.
 pub(super) fn read(message: Message<'_>) -> Result<LocalSocket, Malformed> {
     let body = message.body;
-    let short = || Malformed::Length {
-        length: ID_OFFSET + ID,
-        available: body.len(),
-    };
+    let short = || Malformed::Missing("ID of a socket");
     let id = body.get(ID_OFFSET..ID_OFFSET + ID).ok_or_else(short)?;
     Ok(LocalSocket {
         family: body.first().copied().ok_or_else(short)?,

@@ -418,17 +418,11 @@ fn padded_address(ip: IpAddr) -> [u8; 16] {
 }
 
 fn ip(attribute: Attribute<'_>, family: u16) -> Result<IpAddr, Malformed> {
-    let bytes: [u8; 16] = attribute.data.try_into().map_err(|_| Malformed::Size {
-        kind: attribute.kind,
-        found: attribute.data.len(),
-        expected: 16,
-    })?;
+    let bytes = <[u8; 16]>::try_from(attribute.data);
+    let bytes = bytes.map_err(|_| Malformed::Missing("address of sixteen bytes"))?;
     match family {
         AF_INET => Ok(Ipv4Addr::new(bytes[0], bytes[1], bytes[2], bytes[3]).into()),
         AF_INET6 => Ok(Ipv6Addr::from(bytes).into()),
-        other => Err(Malformed::Value {
-            what: "address family",
-            value: other.into(),
-        }),
+        other => Err(Malformed::Invalid(format!("address family {other}"))),
     }
 }

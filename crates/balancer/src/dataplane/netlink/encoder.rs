@@ -2,10 +2,9 @@
 
 use std::net::IpAddr;
 
-use super::padded;
+use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED};
 
-/// Marks an attribute that contains attributes (`NLA_F_NESTED`).
-const NESTED: u16 = 0x8000;
+use super::ALIGNMENT;
 
 /// A builder for a sequence of attributes.
 ///
@@ -23,21 +22,26 @@ impl Encoder {
         Self::default()
     }
 
+    /// Adds a header, attributes or a whole message of the netlink crates.
+    #[must_use]
+    pub(crate) fn append(mut self, part: &impl Emitable) -> Self {
+        self.too_long |= part.emit(&mut self.bytes).is_err();
+        self
+    }
+
     /// Adds bytes that are not an attribute, such as a fixed header.
     #[must_use]
     pub(crate) fn raw(mut self, bytes: &[u8]) -> Self {
         self.bytes.extend_from_slice(bytes);
-        self.pad();
+        let padded = self.bytes.len().next_multiple_of(ALIGNMENT);
+        self.bytes.resize(padded, 0);
         self
     }
 
     /// Adds an attribute with this value.
     #[must_use]
-    pub(crate) fn bytes(mut self, kind: u16, value: &[u8]) -> Self {
-        let start = self.open(kind);
-        self.bytes.extend_from_slice(value);
-        self.close(start);
-        self
+    pub(crate) fn bytes(self, kind: u16, value: &[u8]) -> Self {
+        self.append(&[DefaultNla::new(kind, value.to_vec())])
     }
 
     /// Adds a byte.
@@ -72,12 +76,8 @@ impl Encoder {
 
     /// Adds a NUL-terminated string.
     #[must_use]
-    pub(crate) fn text(mut self, kind: u16, value: &str) -> Self {
-        let start = self.open(kind);
-        self.bytes.extend_from_slice(value.as_bytes());
-        self.bytes.push(0);
-        self.close(start);
-        self
+    pub(crate) fn text(self, kind: u16, value: &str) -> Self {
+        self.bytes(kind, &[value.as_bytes(), &[0]].concat())
     }
 
     /// Adds the four or sixteen bytes of an address.
@@ -92,36 +92,13 @@ impl Encoder {
     /// Adds an attribute that contains the attributes added by `inside`.
     #[must_use]
     pub(crate) fn nested(mut self, kind: u16, inside: impl FnOnce(Self) -> Self) -> Self {
-        let start = self.open(kind | NESTED);
-        let mut encoder = inside(self);
-        encoder.close(start);
-        encoder
+        let inner = inside(Self::new());
+        self.too_long |= inner.too_long;
+        self.bytes(kind | NLA_F_NESTED, &inner.bytes)
     }
 
     /// Returns the bytes, or `None` if a value was too long.
     pub(crate) fn finish(self) -> Option<Vec<u8>> {
         (!self.too_long).then_some(self.bytes)
-    }
-
-    fn open(&mut self, kind: u16) -> usize {
-        let start = self.bytes.len();
-        // `close` fills in the length.
-        self.bytes.extend_from_slice(&[0, 0]);
-        self.bytes.extend_from_slice(&kind.to_ne_bytes());
-        start
-    }
-
-    fn close(&mut self, start: usize) {
-        match u16::try_from(self.bytes.len() - start) {
-            Ok(length) => {
-                self.bytes[start..start + 2].copy_from_slice(&length.to_ne_bytes());
-            }
-            Err(_) => self.too_long = true,
-        }
-        self.pad();
-    }
-
-    fn pad(&mut self) {
-        self.bytes.resize(padded(self.bytes.len()), 0);
     }
 }

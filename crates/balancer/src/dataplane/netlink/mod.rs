@@ -1,7 +1,8 @@
-//! Netlink: a codec for messages and attributes, and a socket.
+//! Netlink: a socket, and the messages and attributes of `netlink-packet-core` in the form that
+//! the codecs of IPVS and nftables need, for which that family of crates has no types.
 //!
-//! Invariant: the codec is pure and accepts arbitrary bytes. It may report them as malformed, but
-//! never panics, loops or reads out of bounds. Formats: netlink(7), `include/uapi/linux/netlink.h`.
+//! Invariant: decoding is pure and accepts arbitrary bytes. It may report them as malformed, but
+//! never panics, loops or reads out of bounds.
 
 mod attribute;
 mod encoder;
@@ -11,58 +12,33 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
+use netlink_packet_core::DecodeError;
+
 pub(crate) use attribute::Attribute;
 pub use attribute::Attributes;
 pub(crate) use encoder::Encoder;
 pub use generic::family_id;
 pub(crate) use generic::{family_request, generic_header, without_generic_header};
 pub use message::Messages;
-pub(crate) use message::{Message, Request, flags};
+pub(crate) use message::{Message, Request};
 pub(crate) use socket::{NetlinkError, NetlinkSocket, Protocol};
 
 /// An error from decoding a netlink message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// A length exceeds the enclosing data, or is less than the size of its own header.
-    #[error("malformed netlink data: a length of {length} bytes where {available} are left")]
-    Length {
-        /// The declared length.
-        length: usize,
-        /// The number of bytes left.
-        available: usize,
-    },
-    /// A value has the wrong size for its attribute.
-    #[error("malformed netlink data: attribute {kind} holds {found} bytes, expected {expected}")]
-    Size {
-        /// The attribute's type.
-        kind: u16,
-        /// Bytes found.
-        found: usize,
-        /// Bytes expected.
-        expected: usize,
-    },
-    /// Text that is not UTF-8.
-    #[error("malformed netlink data: attribute {kind} is not text")]
-    Text {
-        /// The attribute's type.
-        kind: u16,
-    },
+    /// A wrong length, or a value that does not fit its type.
+    #[error("malformed netlink data: {0}")]
+    Invalid(String),
     /// A required attribute is missing.
     #[error("malformed netlink data: no {0}")]
     Missing(&'static str),
-    /// An invalid value.
-    #[error("malformed netlink data: {what} {value}")]
-    Value {
-        /// The name of the field.
-        what: &'static str,
-        value: u64,
-    },
+}
+
+impl From<DecodeError> for Malformed {
+    fn from(error: DecodeError) -> Self {
+        Self::Invalid(error.to_string())
+    }
 }
 
 /// Everything starts at a multiple of four bytes.
 const ALIGNMENT: usize = 4;
-
-/// `length` with its padding.
-fn padded(length: usize) -> usize {
-    length.saturating_add(ALIGNMENT - 1) & !(ALIGNMENT - 1)
-}

@@ -6,11 +6,12 @@
 use std::io;
 use std::time::Duration;
 
+use netlink_packet_core::{ErrorMessage, NLM_F_ACK, NLM_F_DUMP};
 use netlink_sys::{Socket, SocketAddr, protocols};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 
 use super::Malformed;
-use super::message::{KernelError, Message, Messages, Request, Response, flags};
+use super::message::{Message, Messages, Request, Response};
 
 /// How long to wait for a response.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,10 +47,10 @@ pub enum NetlinkError {
         source: io::Error,
     },
     /// The kernel refused.
-    #[error("the kernel refused: {}{}", io::Error::from_raw_os_error(refusal.errno), message_suffix(refusal))]
+    #[error("the kernel refused: {refusal}")]
     Refused {
         /// Its reason.
-        refusal: KernelError,
+        refusal: ErrorMessage,
     },
     /// The response is malformed.
     #[error(transparent)]
@@ -69,15 +70,10 @@ impl NetlinkError {
     /// The errno, if the kernel refused the request.
     pub(crate) fn errno(&self) -> Option<i32> {
         match self {
-            Self::Refused { refusal } => Some(refusal.errno),
+            Self::Refused { refusal } => Some(refusal.code.saturating_neg()),
             _ => None,
         }
     }
-}
-
-fn message_suffix(refusal: &KernelError) -> String {
-    let text = refusal.text.as_ref().map(|text| format!(": {text}"));
-    text.unwrap_or_default()
 }
 
 /// An open socket.
@@ -118,7 +114,7 @@ impl NetlinkSocket {
     /// # Errors
     /// The kernel refused, or the socket failed.
     pub(crate) fn change(&mut self, mut request: Request) -> Result<(), NetlinkError> {
-        request.flags |= flags::ACK;
+        request.flags |= NLM_F_ACK;
         self.exchange(request, |_| Ok(()))
     }
 
@@ -131,7 +127,7 @@ impl NetlinkSocket {
         mut request: Request,
         read: impl Fn(Message<'_>) -> Result<T, Malformed>,
     ) -> Result<T, NetlinkError> {
-        request.flags |= flags::ACK;
+        request.flags |= NLM_F_ACK;
         let mut found = None;
         self.exchange(request, |message| {
             found = Some(read(message)?);
@@ -151,7 +147,7 @@ impl NetlinkSocket {
     ) -> Result<Vec<T>, NetlinkError> {
         for _ in 0..DUMP_ATTEMPTS {
             let mut request = request.clone();
-            request.flags |= flags::DUMP;
+            request.flags |= NLM_F_DUMP;
             let (mut found, mut consistent) = (Vec::new(), true);
             let outcome = self.exchange(request, |message| {
                 consistent &= !message.is_interrupted();
@@ -179,7 +175,7 @@ impl NetlinkSocket {
         let mut awaited = 0_usize;
         for request in requests {
             self.sequence = self.sequence.wrapping_add(1);
-            awaited += usize::from(request.flags & flags::ACK != 0);
+            awaited += usize::from(request.flags & NLM_F_ACK != 0);
             let encoded = request.encode(self.sequence);
             bytes.extend(encoded.ok_or(NetlinkError::TooLong)?);
         }

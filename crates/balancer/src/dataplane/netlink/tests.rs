@@ -1,5 +1,6 @@
 //! Codec tests: round trips and arbitrary input.
 
+use netlink_packet_core::ExtendedAckAttribute;
 use proptest::prelude::*;
 
 use super::message::{Messages, Request, Response};
@@ -37,8 +38,7 @@ fn decode(data: &[u8], like: &Tree) -> Result<Tree, Malformed> {
         return Ok(Tree::Leaf(data.to_vec()));
     };
     let mut read = Vec::new();
-    for (attribute, (_, like)) in Attributes::new(data).zip(children) {
-        let attribute = attribute?;
+    for (attribute, (_, like)) in Attributes::new(data).all()?.zip(children) {
         read.push((attribute.kind, decode(attribute.data, like)?));
     }
     Ok(Tree::Nest(read))
@@ -46,8 +46,7 @@ fn decode(data: &[u8], like: &Tree) -> Result<Tree, Malformed> {
 
 /// Runs every decoder on `bytes`, recursively.
 fn read_all(bytes: &[u8], depth: usize) {
-    for attribute in Attributes::new(bytes) {
-        let Ok(attribute) = attribute else { return };
+    for attribute in Attributes::new(bytes).all().into_iter().flatten() {
         assert!(attribute.data.len() < bytes.len());
         let _ = (
             attribute.u8(),
@@ -75,8 +74,8 @@ proptest! {
         let messages: Vec<_> = Messages::new(&bytes).collect::<Result<_, _>>().unwrap();
         prop_assert_eq!(messages.len(), 1);
         prop_assert_eq!((messages[0].kind, messages[0].flags, messages[0].sequence), (20, 5, sequence));
-        let mut attributes = Attributes::new(messages[0].body);
-        let attribute = attributes.next().unwrap().unwrap();
+        let mut attributes = Attributes::new(messages[0].body).all().unwrap();
+        let attribute = attributes.next().unwrap();
         prop_assert!(attributes.next().is_none());
         prop_assert_eq!(attribute.kind, kind);
         prop_assert_eq!(decode(attribute.data, &tree).unwrap(), tree);
@@ -125,8 +124,11 @@ fn the_extended_ack_is_read_after_the_echoed_request() {
         let Response::Refused(refusal) = message.response().unwrap() else {
             panic!("no refusal");
         };
-        assert_eq!((refusal.errno, refusal.offset), (22, Some(52)));
-        assert_eq!(refusal.text.as_deref(), Some("Invalid source address"));
+        assert_eq!(refusal.extended_ack[1], ExtendedAckAttribute::Offset(52));
+        assert_eq!(
+            refusal.to_string(),
+            "Invalid argument (os error 22): Invalid source address"
+        );
     }
     let bytes = error(0, 0, &echo, Encoder::new());
     let message = Messages::new(&bytes).next().unwrap().unwrap();

@@ -162,8 +162,8 @@ enum Loaded {
 /// They are malformed.
 pub fn read_expressions(list: Attributes<'_>) -> Result<Option<Vec<Expression>>, Malformed> {
     let (mut found, mut loaded) = (Vec::new(), Loaded::Nothing);
-    for element in list {
-        let element = element?.nested();
+    for element in list.all()? {
+        let element = element.nested();
         let name = element.require(NAME, "name of an expression")?.text()?;
         let data = element
             .find(DATA)?

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use netlink_packet_core::{NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE};
+
 use super::expression::{LIST_ELEMENT, VALUE, read_expressions};
 use super::table::{Chain, Element, Rule, TABLE, Table, TableParts};
 use super::{NFTABLES, attributes, header};
-use crate::dataplane::netlink::{Attribute, Encoder, Malformed, Message, Request, flags};
+use crate::dataplane::netlink::{Attribute, Encoder, Malformed, Message, Request};
 
 /// `NFPROTO_INET`: both address families.
 const INET: u8 = 1;
@@ -111,7 +113,7 @@ fn transaction(mut requests: Vec<Request>) -> Vec<Request> {
     };
     // One acknowledgement, for the last operation, confirms the whole batch.
     if let Some(last) = requests.last_mut() {
-        last.flags |= flags::ACK;
+        last.flags |= NLM_F_ACK;
     }
     requests.insert(0, batch(BATCH_BEGIN));
     requests.push(batch(BATCH_END));
@@ -127,7 +129,7 @@ fn request(command: u16, flags: u16, body: impl FnOnce(Encoder) -> Encoder) -> R
 }
 
 fn new_table() -> Request {
-    request(NEW_TABLE, flags::CREATE, |it| it.text(1, TABLE))
+    request(NEW_TABLE, NLM_F_CREATE, |it| it.text(1, TABLE))
 }
 
 fn delete_table() -> Request {
@@ -140,7 +142,7 @@ fn delete_chain(name: &str) -> Request {
 
 fn new_chain(chain: &Chain) -> Request {
     let priority = u32::from_ne_bytes(chain.priority.to_ne_bytes());
-    request(NEW_CHAIN, flags::CREATE, |it| {
+    request(NEW_CHAIN, NLM_F_CREATE, |it| {
         it.text(1, TABLE)
             .text(3, &chain.name)
             .nested(4, |it| it.be32(1, chain.hook).be32(2, priority))
@@ -151,7 +153,7 @@ fn new_chain(chain: &Chain) -> Request {
 }
 
 fn new_rule(rule: &Rule) -> Request {
-    request(NEW_RULE, flags::CREATE | flags::APPEND, |it| {
+    request(NEW_RULE, NLM_F_CREATE | NLM_F_APPEND, |it| {
         it.text(1, TABLE).text(2, &rule.chain).nested(4, |list| {
             let expressions = rule.expressions.iter().flatten();
             expressions.fold(list, |list, expression| expression.encode(list))
@@ -166,7 +168,7 @@ fn new_map(name: &str, elements: &BTreeSet<Element>, number: usize) -> Request {
     } else {
         (TYPE_ADDRESS6, 20)
     };
-    request(NEW_SET, flags::CREATE, |it| {
+    request(NEW_SET, NLM_F_CREATE, |it| {
         it.text(1, TABLE)
             .text(2, name)
             .be32(3, MAP)
@@ -181,7 +183,7 @@ fn new_map(name: &str, elements: &BTreeSet<Element>, number: usize) -> Request {
 }
 
 fn new_elements(name: &str, elements: &[&Element]) -> Request {
-    request(NEW_ELEMENT, flags::CREATE, |it| {
+    request(NEW_ELEMENT, NLM_F_CREATE, |it| {
         it.text(1, TABLE).text(2, name).nested(3, |list| {
             elements.iter().fold(list, |list, element| {
                 list.nested(LIST_ELEMENT, |it| {
@@ -321,8 +323,8 @@ pub fn read_elements(message: Message<'_>) -> Result<Vec<Element>, Malformed> {
         return Ok(Vec::new());
     };
     let mut found = Vec::new();
-    for element in list.nested() {
-        let element = element?.nested();
+    for element in list.nested().all()? {
+        let element = element.nested();
         let part = |kind| {
             element
                 .require(kind, "part of an element")?

@@ -25,7 +25,7 @@ pub use messages::{read_chain, read_elements, read_map, read_rule};
 pub(in crate::dataplane) use table::{TABLE, supported_settings};
 pub use table::{Table, TableParts};
 
-use super::netlink::{Encoder, Malformed, Message};
+use super::netlink::{Attributes, Encoder, Malformed, Message};
 
 /// `NFNL_SUBSYS_NFTABLES` and `NFNL_SUBSYS_CTNETLINK`.
 const NFTABLES: u16 = 10;
@@ -51,11 +51,6 @@ pub(in crate::dataplane) fn table_of(message: Message<'_>) -> Option<&str> {
 }
 
 /// Returns the attributes that follow the nfnetlink header.
-fn attributes(message: Message<'_>) -> Result<super::netlink::Attributes<'_>, Malformed> {
-    let body = message.body;
-    let rest = body.get(HEADER..).ok_or(Malformed::Length {
-        length: HEADER,
-        available: body.len(),
-    })?;
-    Ok(super::netlink::Attributes::new(rest))
+fn attributes(message: Message<'_>) -> Result<Attributes<'_>, Malformed> {
+    message.after_header(HEADER).map(Attributes::new)
 }

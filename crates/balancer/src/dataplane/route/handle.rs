@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use netlink_packet_route::route::RouteProtocol;
 use rustix::io::Errno;
 
 use super::codec::{self, LocalRoute};
@@ -124,9 +125,9 @@ impl Routes {
     /// The kernel refused.
     pub(crate) fn networks(&mut self) -> Result<Vec<(IpNet, String)>, RouteError> {
         self.read_links()?;
-        let listed = self.socket.dump(&codec::list_addresses(), |message| {
-            codec::read_address(message).map(Some)
-        });
+        let listed = self
+            .socket
+            .dump(&codec::list_addresses(), codec::read_address);
         let listed = listed.map_err(failed("read the addresses of links"))?;
         let networks = listed.into_iter().filter_map(|(address, prefix, link)| {
             let link = self.links.get(&link).filter(|name| *name != LOOPBACK)?;
@@ -178,7 +179,7 @@ impl Routes {
         let link = link.unwrap_or_else(|| format!("link {}", route.link));
         match route.protocol {
             codec::RTPROT_ETCDHA if link == LOOPBACK => RouteOwner::Us,
-            codec::RTPROT_KERNEL => RouteOwner::Address(link),
+            RouteProtocol::Kernel => RouteOwner::Address(link),
             _ => RouteOwner::Other(link),
         }
     }
