@@ -107,7 +107,7 @@ async fn a_proxy_and_a_profile_are_used(cluster: &Cluster, store: &StoreServer, 
     let (code, error) = verify("mistyped", "backups");
     assert_eq!(code, Some(1), "{error}");
     assert!(
-        error.contains("407") && !error.contains("mistyped"),
+        error.contains("proxy authorization required") && !error.contains("mistyped"),
         "{error}"
     );
     let (code, error) = verify("hush", "absent");

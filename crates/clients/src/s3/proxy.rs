@@ -3,16 +3,19 @@
 //! TLS runs through a tunnel (`CONNECT`, RFC 9110 section 9.3.6), so the proxy sees only the
 //! store's name. Invariant: the proxy's password appears in no error.
 
+use std::error::Error;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_model::no_proxy_covers;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use hyper::Uri;
+use hyper::header::HeaderValue;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use tokio::net::TcpStream;
+use tower::ServiceExt;
 use url::{Host, Url};
 use zeroize::Zeroizing;
-
-/// The most bytes of a proxy's response head.
-const MAX_HEAD: usize = 16 << 10;
 
 /// The values of the proxy variables. The default is no proxy.
 #[derive(Clone, Default)]
@@ -91,7 +94,11 @@ impl Proxy {
     /// Opens a tunnel to `authority`, which is `HOST:PORT`.
     pub(super) async fn tunnel(&self, authority: &str) -> Result<TcpStream, String> {
         let opened = self.open(authority).await;
-        opened.map_err(|why| self.describe(&why))
+        opened.map_err(|error| {
+            // The outermost error says only which stage has failed.
+            let causes = std::iter::successors(Some(&*error), |&error| error.source());
+            self.describe(&Vec::from_iter(causes.map(ToString::to_string)).join(": "))
+        })
     }
 
     /// Attributes an error to this proxy.
@@ -102,30 +109,14 @@ impl Proxy {
         )
     }
 
-    async fn open(&self, authority: &str) -> Result<TcpStream, String> {
-        let text = |error: std::io::Error| error.to_string();
-        let address = format!("{}:{}", self.host, self.port);
-        let mut stream = TcpStream::connect(address).await.map_err(text)?;
-        let mut request = Zeroizing::new(format!(
-            "CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n"
-        ));
+    async fn open(&self, authority: &str) -> Result<TcpStream, Box<dyn Error>> {
+        let proxy: Uri = format!("http://{}:{}", self.host, self.port).parse()?;
+        let store: Uri = format!("https://{authority}").parse()?;
+        let mut tunnel = Tunnel::new(proxy, HttpConnector::new());
         if let Some(authorization) = &self.authorization {
-            request.extend(["Proxy-Authorization: ", authorization.as_str(), "\r\n"]);
+            tunnel = tunnel.with_auth(HeaderValue::from_str(authorization)?);
         }
-        request.push_str("\r\n");
-        stream.write_all(request.as_bytes()).await.map_err(text)?;
-        // Byte by byte, because whatever follows the head belongs to TLS.
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") && head.len() < MAX_HEAD {
-            head.push(stream.read_u8().await.map_err(text)?);
-        }
-        let head = String::from_utf8_lossy(&head);
-        match head.split_whitespace().nth(1).map(str::parse::<u16>) {
-            Some(Ok(200..300)) if head.ends_with("\r\n\r\n") => Ok(stream),
-            Some(Ok(407)) => Err("it answered 407: it wants another user or password".to_owned()),
-            Some(Ok(status)) => Err(format!("it answered {status}, expected 200")),
-            _ => Err("its answer is not HTTP".to_owned()),
-        }
+        Ok(tunnel.oneshot(store).await?.into_inner())
     }
 }
 
@@ -145,6 +136,7 @@ fn percent_decoded(text: &str) -> Zeroizing<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -196,6 +188,28 @@ mod tests {
             error.contains("NO_PROXY") && !error.contains("hush"),
             "{error}"
         );
+    }
+
+    #[tokio::test]
+    async fn a_refusal_names_the_proxy_and_the_cause() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let proxy = proxy_for("https://s3.example", &format!("ada:hush@{address}"), "");
+        let proxy = proxy.unwrap().unwrap();
+        let refuse = async move {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(client.read_u8().await.unwrap().into());
+            }
+            client.write_all(b"HTTP/1.1 407 No\r\n\r\n").await.unwrap();
+            head
+        };
+        let (head, refused) = tokio::join!(refuse, proxy.tunnel("[2001:db8::1]:9000"));
+        assert!(head.starts_with("CONNECT [2001:db8::1]:9000 "), "{head}");
+        assert!(head.contains("Proxy-Authorization: Basic YWRhOmh1c2g="));
+        let expected = "tunnel error: proxy authorization required";
+        assert_eq!(refused.unwrap_err(), proxy.describe(expected));
     }
 
     #[test]
