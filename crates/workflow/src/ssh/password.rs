@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::Mutex;
@@ -11,7 +11,6 @@ use std::sync::Mutex;
 use etcdha_host::locked;
 use etcdha_host::process::SUPERVISED_COMMAND;
 use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
 use super::error::SshError;
@@ -144,19 +143,6 @@ fn read(variable: &str, path: &Path) -> Result<Zeroizing<String>, SshError> {
 }
 
 fn prompt_on_terminal(destination: &str) -> Option<Zeroizing<String>> {
-    let mut terminal = File::options()
-        .read(true)
-        .write(true)
-        .open("/dev/tty")
-        .ok()?;
-    let before = tcgetattr(&terminal).ok()?;
-    let mut no_echo = before.clone();
-    no_echo.local_modes.remove(LocalModes::ECHO);
-    write!(terminal, "Password for sudo on {destination}: ").ok()?;
-    tcsetattr(&terminal, OptionalActions::Flush, &no_echo).ok()?;
-    let mut line = Zeroizing::new(String::new());
-    let read = BufReader::new(&terminal).read_line(&mut line);
-    let _ = tcsetattr(&terminal, OptionalActions::Flush, &before);
-    let _ = writeln!(terminal);
-    read.ok().filter(|length| *length > 0).map(|_| line)
+    let typed = rpassword::prompt_password(format!("Password for sudo on {destination}: "));
+    typed.ok().map(Zeroizing::new)
 }
