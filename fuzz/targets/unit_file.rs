@@ -8,11 +8,11 @@ pub(crate) fn run(bytes: &[u8]) {
 let text = crate::text(bytes);
 let (unit, file) = text.split_once("\n---\n").unwrap_or((text, ""));
 let files = [("unit", unit), ("variables", file), ("config", file)];
-let mut files = files.map(|(path, text)| ServiceFile { path: path.into(), mode: 0, text: text.to_owned() });
+let mut files = files.map(|(path, text)| ServiceFile { path: path.into(), mode: 0, text: text.into() });
 let etcd = service(files.clone());
 drop(etcd.as_pod());
 if let Ok((edited, after)) = joining_service(&etcd) {
-for file in files.iter_mut().filter(|it| it.path == edited.path) { file.text.clone_from(&after); }
+for file in files.iter_mut().filter(|it| it.path == edited.path) { file.text = file.text.edited(&after); }
 assert_eq!(Bootstrap::of_service(&service(files)), Bootstrap::NeedsOthers);
 }
 }

@@ -344,7 +344,6 @@ pub(super) fn file_error(error: ClusterFileError) -> CliError {
             "write it: {}, with the same --config",
             SetupRequest::Discover
         )),
-        ClusterFileError::NotText { .. } => CliError::usage(error.to_string()),
     }
 }
 

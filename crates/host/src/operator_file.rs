@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use crate::files::{self, FileError};
+use etcdha_model::file_text;
 use zeroize::Zeroizing;
 
 const MAX_SECRET_BYTES: u64 = 1 << 20;
@@ -27,17 +28,12 @@ pub enum SecretFileError {
     },
 }
 
-/// Reads a text file.
+/// Reads a text file, as [`file_text`] decodes it.
 ///
 /// # Errors
-/// It can't be read, or is not UTF-8.
+/// It can't be read.
 pub fn read_text(path: &Path) -> Result<String, FileError> {
-    let text = String::from_utf8(files::read(path)?);
-    text.map_err(|_| FileError {
-        action: "read",
-        path: path.to_owned(),
-        source: std::io::ErrorKind::InvalidData.into(),
-    })
+    Ok(file_text(&Zeroizing::new(files::read(path)?)))
 }
 
 /// Reads the text of a file that only its owner may read. It may be a pipe, so that a key from a
@@ -73,15 +69,15 @@ fn read_opened_secret(path: &Path, file: File) -> Result<Zeroizing<String>, Secr
         let path = path.to_owned();
         return Err(SecretFileError::TooPermissive { path, mode });
     }
-    let mut text = Zeroizing::new(String::new());
+    let mut bytes = Zeroizing::new(Vec::new());
     file.take(MAX_SECRET_BYTES + 1)
-        .read_to_string(&mut text)
+        .read_to_end(&mut bytes)
         .map_err(failed)?;
-    if text.len() as u64 > MAX_SECRET_BYTES {
+    if bytes.len() as u64 > MAX_SECRET_BYTES {
         let why = "it is larger than 1 MiB, so it holds no key or credentials";
         return Err(failed(std::io::Error::other(why)).into());
     }
-    Ok(text)
+    Ok(Zeroizing::new(file_text(&bytes)))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use etcdha_manifest::EtcdService;
 use etcdha_model::etcd::{ClusterError, Consistency};
 use etcdha_model::host::{Account, DataDirState};
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, EtcdVersion, MemberId, NodeName};
+use etcdha_model::{ClusterSpec, EtcdVersion, FileText, MemberId, NodeName};
 use etcdha_pki::{CertificateKind, Name, TemplateSet};
 use etcdha_steps::WriteFile;
 
@@ -143,7 +143,7 @@ impl CaKeyCopies {
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoiningService {
     /// The existing environment file at the path of ours.
-    pub environment: Option<String>,
+    pub environment: Option<FileText>,
     /// Whether etcd is installed.
     pub binary_exists: bool,
     /// The release of the program that is to be started, if that can be asked.

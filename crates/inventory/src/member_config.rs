@@ -99,7 +99,7 @@ pub fn joining_edit(old: &ServiceFile, contents: String) -> WriteFile {
         what: format!("{name} (state: existing)"),
         path: old.path.clone(),
         mode: old.mode,
-        contents,
+        contents: old.text.edited(&contents),
         expect: FileExpectation::of_text(&old.text),
         starts: None,
     }

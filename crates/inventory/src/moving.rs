@@ -5,7 +5,7 @@ use std::path::Path;
 
 use etcdha_manifest::pod::StaticPod;
 use etcdha_manifest::{AddressError, EtcdAddresses, dropped_client_urls, readdress};
-use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName};
+use etcdha_model::{ClientUrl, ClusterSpec, FileText, Host, MemberSpec, NodeName};
 use etcdha_steps::{FileExpectation, LeafIssue, WriteFile};
 
 use crate::{EtcdSetup, RestartedBy};
@@ -46,13 +46,13 @@ impl MovedFiles {
     pub fn of_pod(
         spec: &ClusterSpec,
         member: &MemberSpec,
-        old @ (path, _, text): (&Path, u32, &str),
+        (path, mode, text): (&Path, u32, &str),
     ) -> Result<Self, AddressError> {
         let to = addresses(spec, member);
         let pod = StaticPod::parse(text.as_bytes())?;
         Ok(Self {
             setup: EtcdSetup::of_pod(path.to_owned(), &pod).ok_or(AddressError::NoEtcd)?,
-            file: rewrite(member, old, readdress(text, &to)?),
+            file: rewrite(member, (path, mode, &text.into()), &readdress(text, &to)?),
             dropped_urls: dropped_client_urls(text, &to)?,
             restarted_by: RestartedBy::Kubelet,
         })
@@ -62,15 +62,15 @@ impl MovedFiles {
 /// Returns the edit of a file, which is given by its path, its mode and its text.
 pub fn rewrite(
     member: &MemberSpec,
-    (path, mode, text): (&Path, u32, &str),
-    contents: String,
+    (path, mode, text): (&Path, u32, &FileText),
+    contents: &str,
 ) -> WriteFile {
     let name = path.file_name().unwrap_or_default().display();
     WriteFile {
         what: format!("{name} ({})", member.address),
         path: path.to_owned(),
         mode,
-        contents,
+        contents: text.edited(contents),
         expect: FileExpectation::of_text(text),
         starts: None,
     }

@@ -9,7 +9,7 @@ use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_model::host::Account;
 pub use etcdha_model::host::TcpProbeResult;
 use etcdha_model::kubernetes::ListedNode;
-use etcdha_model::{ClusterId, EtcdUrl, NodeName};
+use etcdha_model::{ClusterId, EtcdUrl, FileText, NodeName};
 use etcdha_steps::{ApiClient, InitFiles, Step, Transient};
 use serde_json::Value;
 
@@ -90,7 +90,7 @@ pub struct KeptData {
 pub struct KeptMaster {
     pub apiserver: ComponentPod,
     /// The text of that pod's manifest.
-    pub manifest: String,
+    pub manifest: FileText,
     /// The files that a backup of it would have.
     pub listed: SavedHost,
     /// The digest of the CA that its apiserver trusts for etcd.

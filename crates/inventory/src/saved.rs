@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use etcdha_manifest::EtcdSettings;
-use etcdha_model::{ClusterSpec, recorded_text, withheld, without_credentials};
+use etcdha_model::{ClusterSpec, file_text, recorded_text, withheld, without_credentials};
 use etcdha_steps::WriteFile;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize, Serializer};
@@ -76,11 +76,11 @@ impl Inventory {
     /// # Errors
     /// The bytes are something else.
     pub fn from_json(bytes: &[u8]) -> Result<Self, SavedInventoryError> {
-        // Editors on Windows add a byte order mark.
-        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
         if bytes.len() > Self::MAX_SAVED_BYTES {
             return Err(SavedInventoryError::TooLarge);
         }
+        let text = file_text(bytes);
+        let bytes = text.as_bytes();
         // A tree of JSON values would take 60 times the size of the file.
         serde_json::from_slice::<IgnoredAny>(bytes).map_err(SavedInventoryError::NotJson)?;
         let head: Head = serde_json::from_slice(bytes).unwrap_or_default();
@@ -164,7 +164,7 @@ pub(crate) fn edit_without_text<S: Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     let shown = edit.as_ref().map(|file| WriteFile {
-        contents: withheld(file.contents.as_bytes()),
+        contents: withheld(file.contents.as_bytes()).into(),
         ..file.clone()
     });
     shown.serialize(serializer)

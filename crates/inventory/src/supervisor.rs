@@ -131,7 +131,7 @@ impl EtcdUnit {
     /// The reason for which there is none.
     pub fn joining_edit(&self) -> Result<WriteFile, String> {
         let (file, new) = joining_service(&self.etcd)?;
-        Ok(joining_edit(file, new))
+        Ok(joining_edit(file, &new))
     }
 }
 

@@ -11,6 +11,7 @@ mod duration;
 mod endpoint;
 pub mod etcd;
 mod etcd_faults;
+mod file_text;
 mod finding;
 mod fix;
 mod hex;
@@ -54,6 +55,7 @@ pub use etcd_faults::{
     ETCD_FAULTS, EtcdFault, FORGOTTEN_PROMOTIONS, FaultScope, KILLED_WHILE_DEFRAGMENTING,
     NO_ADDITION_WITH_ONE_DOWN, PROMOTION_REPAIR_RELEASE, PatchRange, UPDATE_PROMOTES,
 };
+pub use file_text::FileText;
 pub use finding::{Finding, Severity};
 pub use fix::Fix;
 pub use hex::hex;
@@ -90,7 +92,7 @@ pub use spec::{
 };
 pub use ssh_destination::{SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination};
 pub use subnets::{Subnets, SubnetsError};
-pub use text::{InvalidText, decode_text, file_bytes, file_text, replace_word};
+pub use text::{InvalidText, decode_text, file_text, replace_word};
 pub use urls::{
     ApiserverUrl, ClientUrl, EtcdUrl, Host, PeerUrl, Scheme, UrlError, without_password,
 };

@@ -7,10 +7,10 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use regex::Regex;
-use serde::Serializer;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zeroize::Zeroizing;
 
-use super::{Sha256, file_bytes, hex};
+use super::{FileText, Sha256, hex};
 
 /// What a receipt holds in place of a text, followed by the text's SHA-256.
 const WITHHELD: &str = "withheld by etcdha, sha256 ";
@@ -67,7 +67,7 @@ pub fn without_credentials(text: &str) -> String {
 /// Returns what a plan or a receipt may show of a file: its text, or only its digest.
 pub fn recorded_text(text: &str) -> Cow<'_, str> {
     if !is_withheld(text.as_bytes()) && may_hold_secret(text) {
-        Cow::Owned(withheld(&file_bytes(text)))
+        Cow::Owned(withheld(text.as_bytes()))
     } else {
         Cow::Borrowed(text)
     }
@@ -89,17 +89,49 @@ pub fn serialize_recorded<S: Serializer>(text: &str, serializer: S) -> Result<S:
     serializer.serialize_str(&recorded_text(text))
 }
 
+/// Release 0.4.0 recorded a byte that is not UTF-8 as the private character U+10FF00 plus that byte.
+fn byte_recorded_as(character: char) -> Option<u8> {
+    let byte = u8::try_from(u32::from(character).checked_sub(0x10_ff00)?).ok()?;
+    (!byte.is_ascii()).then_some(byte)
+}
+
+/// A file is recorded as [`recorded_text`], or by its digest if a JSON string can't hold its bytes.
+impl Serialize for FileText {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match str::from_utf8(self.as_bytes()) {
+            Ok(text) if !text.contains(|it| byte_recorded_as(it).is_some()) => {
+                serialize_recorded(text, serializer)
+            }
+            _ => serializer.serialize_str(&withheld(self.as_bytes())),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for FileText {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut bytes = Vec::new();
+        for character in String::deserialize(deserializer)?.chars() {
+            match byte_recorded_as(character) {
+                Some(byte) => bytes.push(byte),
+                None => bytes.extend(character.encode_utf8(&mut [0; 4]).as_bytes()),
+            }
+        }
+        Ok(bytes.into())
+    }
+}
+
 /// Returns whether a file has the contents that a step recorded, in full or as a digest.
-pub fn is_recorded_as(found: &[u8], recorded: &str) -> bool {
-    *found == *file_bytes(recorded)
-        || (is_withheld(recorded.as_bytes()) && withheld(found) == recorded)
+pub fn is_recorded_as(found: &[u8], recorded: impl AsRef<[u8]>) -> bool {
+    let recorded = recorded.as_ref();
+    found == recorded || (is_withheld(recorded) && withheld(found).as_bytes() == recorded)
 }
 
 /// Returns the SHA-256 of a text that a step has recorded, in full or as a digest.
-pub fn recorded_sha256(recorded: &str) -> String {
-    match recorded.strip_prefix(WITHHELD) {
-        Some(digest) => digest.to_owned(),
-        None => hex(&Sha256::digest(file_bytes(recorded))),
+pub fn recorded_sha256(recorded: impl AsRef<[u8]>) -> String {
+    let recorded = recorded.as_ref();
+    match recorded.strip_prefix(WITHHELD.as_bytes()) {
+        Some(digest) => String::from_utf8_lossy(digest).into_owned(),
+        None => hex(&Sha256::digest(recorded)),
     }
 }
 
@@ -174,7 +206,7 @@ mod tests {
         ] {
             let recorded = recorded_text(text);
             assert!(!recorded.contains("hush"), "{text}");
-            assert!(!is_recorded_as(b"another text", &recorded));
+            assert!(!is_recorded_as(b"another text", &*recorded));
         }
         for text in [
             include_str!("../../../tests/data/manifests/apiserver-kubeadm-1.20.yaml"),
@@ -207,15 +239,21 @@ mod tests {
         assert_eq!(without_credentials(harmless), harmless);
     }
 
+    #[test]
+    fn a_file_in_latin_1_is_recognized_in_a_receipt_of_0_4_0() {
+        let recorded: FileText = serde_json::from_str("\"# B\u{10fffc}ro\"").unwrap();
+        assert!(is_recorded_as(b"# B\xfcro", &recorded));
+    }
+
     proptest! {
         #[test]
         fn a_record_identifies_its_text_and_survives_being_stored_again(
             file in proptest::string::bytes_regex(r".*(password)?\x{10ff80}?(?-u:.)*").unwrap(),
         ) {
-            let text = crate::file_text(&file);
-            let recorded = recorded_text(&text);
+            let stored = serde_json::to_value(FileText::from(file.clone())).unwrap();
+            let recorded: FileText = serde_json::from_value(stored.clone()).unwrap();
             prop_assert!(is_recorded_as(&file, &recorded));
-            prop_assert_eq!(recorded_text(&recorded), &*recorded);
+            prop_assert_eq!(serde_json::to_value(&recorded).unwrap(), stored);
             prop_assert_eq!(recorded_sha256(&recorded), hex(&Sha256::digest(&file)));
         }
     }

@@ -1,87 +1,34 @@
-//! Decodes text files that users edit: UTF-8, or UTF-16 as written by Windows programs.
-//!
-//! YAML allows both and distinguishes them by the byte order mark (YAML 1.2.2, section 5.2).
-//! Without one, UTF-8 is assumed, as in the kubelet and kubectl.
+//! Decodes text files: UTF-8, or UTF-16 with a byte order mark, as Windows programs write it.
 
 use std::borrow::Cow;
 
+use encoding_rs::UTF_8;
+
+use crate::yaml::{LineIndex, Position};
+
 /// The bytes are not valid UTF-8 or UTF-16.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid text at byte {offset}")]
+#[error("line {} is not UTF-8; save the file as UTF-8", at.line)]
 pub struct InvalidText {
-    /// The offset of the first invalid byte.
-    pub offset: usize,
+    /// Where the first invalid byte is.
+    pub at: Position,
 }
 
-/// Decodes text and strips its byte order mark.
+/// Decodes a file that must be valid throughout, and strips its byte order mark.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, InvalidText> {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes).map(Cow::Owned),
-        _ => {
-            let text = std::str::from_utf8(bytes).map_err(|error| InvalidText {
-                offset: error.valid_up_to(),
-            })?;
-            Ok(Cow::Borrowed(text.strip_prefix('\u{feff}').unwrap_or(text)))
-        }
+    let (text, _, has_errors) = UTF_8.decode(bytes);
+    if has_errors {
+        let offset = text.find(char::REPLACEMENT_CHARACTER).unwrap_or_default();
+        let at = LineIndex::new(&text).position(&text, offset);
+        return Err(InvalidText { at });
     }
+    Ok(text)
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, InvalidText> {
-    let (pairs, odd) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(bytes.len() / 2);
-    let mut offset = 2;
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        let character = character.map_err(|_| InvalidText { offset })?;
-        offset += 2 * character.len_utf16();
-        text.push(character);
-    }
-    if odd.is_empty() {
-        Ok(text)
-    } else {
-        Err(InvalidText { offset })
-    }
-}
-
-/// The characters from here on, which are for private use, stand for the bytes from 0x80.
-const ESCAPED_BYTES: u32 = 0x10_ff00;
-
-fn escaped_byte(character: char) -> Option<u8> {
-    let byte = u8::try_from(u32::from(character).checked_sub(ESCAPED_BYTES)?).ok()?;
-    (!byte.is_ascii()).then_some(byte)
-}
-
-/// Reads a file that is to be edited and has no fixed encoding, such as `/etc/hosts` with a comment
-/// in Latin-1. A byte that is not UTF-8 becomes a character that [`file_bytes`] turns back.
+/// Decodes a file that may have a comment in another encoding, and strips its byte order mark.
+/// Invalid bytes become U+FFFD, so a file that is written back needs [`crate::FileText`] instead.
 pub fn file_text(bytes: &[u8]) -> String {
-    let escape = |byte: &u8| char::from_u32(ESCAPED_BYTES + u32::from(*byte));
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            if escaped_byte(character).is_some() {
-                text.extend(character.to_string().as_bytes().iter().filter_map(escape));
-            } else {
-                text.push(character);
-            }
-        }
-        text.extend(chunk.invalid().iter().filter_map(escape));
-    }
-    text
-}
-
-/// Returns the bytes to write for a text: the inverse of [`file_text`].
-pub fn file_bytes(text: &str) -> Cow<'_, [u8]> {
-    if text.chars().all(|it| escaped_byte(it).is_none()) {
-        return Cow::Borrowed(text.as_bytes());
-    }
-    let mut bytes = Vec::with_capacity(text.len());
-    for character in text.chars() {
-        match escaped_byte(character) {
-            Some(byte) => bytes.push(byte),
-            None => bytes.extend(character.encode_utf8(&mut [0; 4]).as_bytes()),
-        }
-    }
-    Cow::Owned(bytes)
+    UTF_8.decode(bytes).0.into_owned()
 }
 
 /// Replaces an address or a path, unless it is a part of a longer one, as 10.0.0.1 is of 10.0.0.12,
@@ -101,14 +48,20 @@ pub fn replace_word(text: &str, old: &str, new: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use proptest::prelude::*;
 
     use super::*;
 
-    fn utf16_bytes(text: &str, mark: [u8; 2], bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        let units = text.encode_utf16().flat_map(bytes);
-        mark.into_iter().chain(units).collect()
+    /// The text in UTF-8 without and with a byte order mark, and in both byte orders of UTF-16.
+    pub(crate) fn in_every_encoding(text: &str) -> [Vec<u8>; 4] {
+        let marked = format!("\u{feff}{text}");
+        [
+            text.into(),
+            marked.clone().into(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        ]
     }
 
     #[test]
@@ -124,26 +77,10 @@ mod tests {
     proptest! {
         #[test]
         fn every_encoding_round_trips(text in "[^\u{feff}]\\PC{0,20}") {
-            for bytes in [
-                text.clone().into_bytes(),
-                format!("\u{feff}{text}").into_bytes(),
-                utf16_bytes(&text, [0xff, 0xfe], u16::to_le_bytes),
-                utf16_bytes(&text, [0xfe, 0xff], u16::to_be_bytes),
-            ] {
+            for bytes in in_every_encoding(&text) {
                 prop_assert_eq!(decode_text(&bytes).unwrap(), text.as_str());
+                prop_assert_eq!(file_text(&bytes), text.as_str());
             }
-        }
-
-        #[test]
-        fn an_edit_keeps_all_other_bytes(
-            parts in proptest::collection::vec(prop_oneof![
-                any::<u8>().prop_map(|byte| vec![byte]),
-                "[\u{10ff00}-\u{10ffff}é]".prop_map(String::into_bytes),
-            ], 0..20)
-        ) {
-            let bytes = parts.concat();
-            let edited = file_text(&bytes) + "é\n";
-            prop_assert_eq!(file_bytes(&edited), [&bytes, "é\n".as_bytes()].concat());
         }
 
         #[test]
@@ -154,18 +91,15 @@ mod tests {
     }
 
     #[test]
-    fn invalid_text_is_reported_with_its_offset() {
-        for (bytes, offset) in [
-            (&b"name: \xff"[..], 6),
+    fn invalid_text_is_reported_with_its_position() {
+        for (bytes, line, column) in [
+            (&b"\nname: \xff"[..], 2, 7),
             // Half a code unit, and an unpaired surrogate.
-            (b"\xff\xfea\0b", 4),
-            (b"\xfe\xff\0a\xd8\x3d\0b", 4),
+            (b"\xff\xfea\0b", 1, 2),
+            (b"\xfe\xff\0a\xd8\x3d\0b", 1, 2),
         ] {
-            assert_eq!(
-                decode_text(bytes),
-                Err(InvalidText { offset }),
-                "{bytes:x?}"
-            );
+            let at = Position { line, column };
+            assert_eq!(decode_text(bytes), Err(InvalidText { at }), "{bytes:x?}");
         }
     }
 }

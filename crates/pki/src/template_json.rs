@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use etcdha_model::{InvalidText, decode_text};
+
 /// Maximum nesting depth. Templates need five levels.
 const MAX_DEPTH: usize = 64;
 
@@ -62,15 +64,16 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, SyntaxError> {
             expected: "a JSON template of at most 1 MiB",
         });
     }
-    // Some editors put a byte order mark in front.
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    let text = std::str::from_utf8(bytes).map_err(|error| SyntaxError {
-        at: position_of(bytes, error.valid_up_to()),
+    let text = decode_text(bytes).map_err(|InvalidText { at }| SyntaxError {
+        at: Position {
+            line: at.line,
+            column: at.column,
+        },
         found: "bytes that are not UTF-8".to_owned(),
         expected: "JSON in UTF-8",
     })?;
     let mut parser = Parser {
-        rest: text,
+        rest: &text,
         at: start,
     };
     let value = parser.value(0)?;
@@ -80,13 +83,6 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, SyntaxError> {
     } else {
         Err(parser.unexpected("the end of the file"))
     }
-}
-
-fn position_of(bytes: &[u8], offset: usize) -> Position {
-    let before = String::from_utf8_lossy(&bytes[..offset]);
-    let mut at = Position { line: 1, column: 1 };
-    before.chars().for_each(|character| at.advance(character));
-    at
 }
 
 impl Position {

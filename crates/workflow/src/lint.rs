@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use etcdha_host::files::{self, FileError};
-use etcdha_model::decode_text;
+use etcdha_model::file_text;
 
 use crate::manifest::lint::SettingsKind;
 
@@ -46,8 +46,7 @@ pub fn sort_by_kind(paths: &[PathBuf]) -> Result<FilesByKind, FileError> {
             Kind::Manifest
         } else {
             let head = files::read_part(path, 0, HEAD_BYTES)?;
-            let text = decode_text(&head).map(|text| text.to_string());
-            kind_of(&text.unwrap_or_else(|_| String::from_utf8_lossy(&head).into_owned()))
+            kind_of(&file_text(&head))
         };
         apiservers.extend((kind == Kind::ApiserverManifest).then(|| path.clone()));
         match kind {

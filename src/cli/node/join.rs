@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_host::operator_file::read_text;
 use etcdha_model::{Endpoint, NodeName};
 use etcdha_planner::commands::node_join::{JoinRequest, is_token, parse_ca_hash, plan};
 use etcdha_steps::JoinToken;
@@ -128,8 +129,9 @@ pub(super) fn run(args: &JoinArgs, session: &Session, output: &Output) -> Outcom
 /// The token is checked here, because clap's error would show it.
 fn token(args: &JoinArgs) -> Result<Zeroizing<String>, CliError> {
     let read = |path: &Path| {
-        std::fs::read_to_string(path).map_err(|error| {
-            CliError::usage(format!("--token-file {} can't be read", path.display())).cause(&error)
+        read_text(path).map_err(|error| {
+            CliError::usage(format!("--token-file {} can't be read", path.display()))
+                .cause(&error.source)
         })
     };
     let text = args.token_file.as_deref().map(read).transpose()?;

@@ -50,7 +50,7 @@ fn file(path: &Path, text: &str) -> ServiceFile {
     ServiceFile {
         path: path.to_owned(),
         mode: 0o600,
-        text: text.to_owned(),
+        text: text.into(),
     }
 }
 

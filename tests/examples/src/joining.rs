@@ -23,7 +23,9 @@ pub fn first_member(id: u64, flag: &str) -> MemberConfig {
     let file = ServiceFile {
         path: "/etc/kubernetes/manifests/etcd.yaml".into(),
         mode: 0o600,
-        text: KUBEADM_POD.replace(name, &format!("    - --{flag}\n{name}")),
+        text: KUBEADM_POD
+            .replace(name, &format!("    - --{flag}\n{name}"))
+            .into(),
     };
     read_pod(&mut config, &file);
     config

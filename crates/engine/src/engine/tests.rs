@@ -102,7 +102,7 @@ fn write(name: &str) -> Action {
         what: name.into(),
         path: format!("/{name}").into(),
         mode: 0o600,
-        contents: String::new(),
+        contents: "".into(),
         expect: FileExpectation::Absent,
         starts: None,
     })

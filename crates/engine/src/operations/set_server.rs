@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_host::node::Node;
 use etcdha_host::{files, stat, systemd};
 use etcdha_manifest::kubeadm::{server_of, with_server};
-use etcdha_model::ApiserverUrl;
+use etcdha_model::{ApiserverUrl, FileText};
 use etcdha_steps::{Kubelet, Outcome, SetServer, WaitLease};
 use zeroize::Zeroizing;
 
@@ -52,17 +52,16 @@ fn swap(
     new: &ApiserverUrl,
 ) -> Result<bool, StepError> {
     let path = node.path(&step.path);
-    let bytes = Zeroizing::new(files::read(&path)?);
-    let edited = std::str::from_utf8(&bytes).ok();
-    let edited = edited.and_then(|text| swapped(text, old, new));
-    let Some(edited) = edited.map(Zeroizing::new) else {
+    let found = Zeroizing::new(FileText::from(files::read(&path)?));
+    let Some(text) = swapped(&found, old, new).map(Zeroizing::new) else {
         return Ok(false);
     };
+    let edited = Zeroizing::new(found.edited(&text));
     let marker = node.path(Path::new(SetServer::RESTART_DUE));
     if step.kubelet.is_some() {
         files::write_atomic(&marker, b"", 0o600)?;
     }
-    if edited.as_bytes() != bytes.as_slice() {
+    if edited != found {
         files::write_atomic(&path, edited.as_bytes(), stat::require(&path)?.mode)?;
     }
     if step.kubelet.is_some() {

@@ -1,7 +1,7 @@
 //! Runs the step [`WriteFile`].
 
 use etcdha_host::{Host, files, systemd};
-use etcdha_model::{file_bytes, is_recorded_as};
+use etcdha_model::is_recorded_as;
 use etcdha_steps::{FileExpectation, JoinTarget, Outcome, WriteFile};
 
 use super::backup::{self, Written, back_up, backup_path, undo_writes};
@@ -60,8 +60,8 @@ fn reload_if_edited_unit(step: &WriteFile, host: &Host) -> Result<(), StepError>
 pub(crate) fn write(context: &Context, on: &str, file: &WriteFile) -> Result<Outcome, StepError> {
     let node = context.node(on)?;
     let path = context.path_on(node, &file.path);
-    let (found, bytes) = (files::read_optional(&path)?, file_bytes(&file.contents));
-    if found.as_deref() == Some(&bytes) {
+    let (found, bytes) = (files::read_optional(&path)?, file.contents.as_bytes());
+    if found.as_deref() == Some(bytes) {
         return Ok(Outcome::Unchanged);
     }
     expect(&file.path, &file.expect, found.as_deref())?;
@@ -70,11 +70,11 @@ pub(crate) fn write(context: &Context, on: &str, file: &WriteFile) -> Result<Out
     }
     let before = back_up(context, on, &file.path)?;
     match before {
-        None => files::write_new(&path, &bytes, file.mode)?,
-        Some(_) => files::write_atomic(&path, &bytes, file.mode)?,
+        None => files::write_new(&path, bytes, file.mode)?,
+        Some(_) => files::write_atomic(&path, bytes, file.mode)?,
     }
     let mut written = Written::default();
-    written.add(on, &file.path, &bytes, before);
+    written.add(on, &file.path, bytes, before);
     Ok(written.outcome(Vec::new()))
 }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use etcdha_model::file_text;
+use etcdha_model::FileText;
 use etcdha_model::systemd::{Service, ServiceFile, Specifiers};
 
 use super::Node;
@@ -256,16 +256,15 @@ fn is_match(pattern: &str, name: &str) -> bool {
 }
 
 /// Reads a text file. A link to `/dev/null`, which masks a file, reads as empty.
-pub(super) fn read(node: &Node, path: &Path) -> Result<Option<String>, FileError> {
+pub(super) fn read(node: &Node, path: &Path) -> Result<Option<FileText>, FileError> {
     // Most candidates do not exist, and this saves a round trip for each.
     if node.host.remote().is_some() && stat::link_at(node.path(path))?.is_none() {
         return Ok(None);
     }
     if node.follow(path)? == Path::new("/dev/null") {
-        return Ok(Some(String::new()));
+        return Ok(Some(FileText::default()));
     }
-    let bytes = node.read(path)?;
-    Ok(bytes.as_deref().map(file_text))
+    Ok(node.read(path)?.map(FileText::from))
 }
 
 #[cfg(test)]
@@ -322,7 +321,7 @@ pub(super) mod tests {
         .map(|(path, text)| ServiceFile {
             path: path.into(),
             mode: 0o644,
-            text: text.to_owned(),
+            text: text.into(),
         });
         let host = PlannedFiles {
             node: &node,

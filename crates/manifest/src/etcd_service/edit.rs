@@ -40,7 +40,7 @@ impl EtcdService {
             .zip(edited.files())
             .filter(|(old, new)| old != new);
         match (changed.next(), changed.next()) {
-            (Some((old, new)), None) => Ok((old, new.text.clone())),
+            (Some((old, new)), None) => Ok((old, new.text.to_string())),
             (Some((one, _)), Some((other, _))) => Err(format!(
                 "both {} and {} would have to change",
                 one.path.display(),
@@ -48,7 +48,7 @@ impl EtcdService {
             )),
             (None, _) => {
                 let file = self.files().last().ok_or("it has no files")?;
-                Ok((file, file.text.clone()))
+                Ok((file, file.text.to_string()))
             }
         }
     }
@@ -82,7 +82,7 @@ impl EtcdService {
     /// Gives the file at `path` a new text, if it is one of the service's files.
     pub fn replace_file(&mut self, path: &Path, text: &str) {
         for file in self.files_mut().filter(|file| file.path == path) {
-            text.clone_into(&mut file.text);
+            file.text = file.text.edited(text);
         }
         self.reload();
     }
@@ -160,14 +160,15 @@ impl EtcdService {
                 Some(value) => file.set(&name, value),
                 None => file.remove(&name),
             }
-            (service.unit_files.len() + index, file.text)
+            (service.unit_files.len() + index, file.text.to_string())
         });
         edited.collect()
     }
 
     fn with(&self, (index, text): Proposal) -> Option<Self> {
         let mut edited = self.clone();
-        edited.files_mut().nth(index)?.text = text;
+        let file = edited.files_mut().nth(index)?;
+        file.text = file.text.edited(&text);
         edited.reload();
         Some(edited)
     }

@@ -38,7 +38,7 @@ impl EtcdService {
         let mut copy = self.clone();
         for file in copy.files_mut() {
             for (old, new) in replacements {
-                file.text = replace_word(&file.text, old, new);
+                file.text = file.text.edited(&replace_word(&file.text, old, new));
             }
         }
         copy.service.specifiers = specifiers;

@@ -13,10 +13,10 @@ pub(crate) mod tests;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use etcdha_model::systemd::{Service, ServiceFile, Specifiers, Unit, split_words};
+use etcdha_model::systemd::{Service, ServiceFile, Specifiers, Unit, split_words, variables};
 use serde_json::{Value, json};
 
-use super::etcd_flags::names_a_file;
+use super::etcd_flags::{Kind, find, names_a_file};
 use super::flags::{Flags, Program, SHELLS, escaped, file_name};
 use super::pod::StaticPod;
 use super::yaml;
@@ -145,8 +145,32 @@ impl EtcdService {
     fn all_settings(&self) -> Result<EtcdSettings, String> {
         match self.config_tree()? {
             Some(tree) => Ok(config_file::settings(&tree)),
-            None => self.as_started(),
+            None => {
+                let settings = self.as_started()?;
+                self.reject_comment_in_urls(&settings)?;
+                Ok(settings)
+            }
         }
+    }
+
+    /// Unlike a shell, systemd passes a comment at the end of a line on to etcd. Such a URL would
+    /// otherwise look like no URL at all.
+    fn reject_comment_in_urls(&self, settings: &EtcdSettings) -> Result<(), String> {
+        for (flag, value) in settings {
+            if !value.contains('#') || find(flag).is_none_or(|known| known.kind != Kind::Urls) {
+                continue;
+            }
+            let name = variable(flag);
+            let sets_it = |file: &&ServiceFile| variables(&file.text).get(&name) == Some(value);
+            if let Some(file) = self.service.files.iter().rfind(sets_it) {
+                return Err(format!(
+                    "systemd takes the comment after {name} in {} for a part of the URL; move it \
+                     to a line of its own",
+                    file.path.display()
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Parses the file that `--config-file` names, if there is such a flag.
@@ -168,6 +192,13 @@ impl EtcdService {
             && service.file_patterns.iter().any(|it| it.contains('%'))
         {
             return Err(format!("only systemd can resolve %{specifier} in its unit"));
+        }
+        let mut read_by_systemd = service.unit_files.iter().chain(&service.files);
+        if let Some(file) = read_by_systemd.find(|it| it.text.is_utf16()) {
+            return Err(format!(
+                "{} is in UTF-16, which systemd can't read; save it as UTF-8",
+                file.path.display()
+            ));
         }
         if let Some(file) = service.files.iter().find(|it| it.depends_on_release()) {
             return Err(format!(

@@ -11,7 +11,7 @@ pub(crate) fn etcd(settings: &str, file: &str) -> EtcdService {
     service.files.push(ServiceFile {
         path: "/etc/etcd.env".into(),
         mode: 0o600,
-        text: file.to_owned(),
+        text: file.into(),
     });
     EtcdService {
         service,
@@ -21,7 +21,7 @@ pub(crate) fn etcd(settings: &str, file: &str) -> EtcdService {
 
 fn file_with(text: &str) -> ServiceFile {
     ServiceFile {
-        text: text.to_owned(),
+        text: text.into(),
         ..ServiceFile::default()
     }
 }
@@ -185,22 +185,44 @@ fn an_edit_goes_to_the_file_that_counts_or_is_refused() {
     let rename = [("name", Some("e2".to_owned()))];
     let mut two = etcd("", "ETCD_NAME=e1\n");
     two.service.files.push(ServiceFile {
-        text: "ETCD_DEBUG=true\n".to_owned(),
+        text: "ETCD_DEBUG=true\n".into(),
         ..ServiceFile::default()
     });
     let (file, text) = two.edit(&rename).unwrap();
     assert_eq!((file, &*text), (&two.service.files[0], "ETCD_NAME=e2\n"));
-    let latin1 = etcd("", &etcdha_model::file_text(b"ETCD_NAME=e1\n# B\xfcro"));
-    let (_, text) = latin1.edit(&rename).unwrap();
+    let mut latin1 = etcd("", "");
+    latin1.service.files[0].text = b"ETCD_NAME=e1\n# B\xfcro".to_vec().into();
+    let (file, text) = latin1.edit(&rename).unwrap();
     assert_eq!(
-        *etcdha_model::file_bytes(&text),
-        *b"ETCD_NAME=e2\n# B\xfcro"
+        file.text.edited(&text).as_bytes(),
+        b"ETCD_NAME=e2\n# B\xfcro"
     );
     let spread = etcd("ExecStart=/bin/etcd --data-dir=/d", "ETCD_NAME=e1");
     let why = spread
         .edit(&[rename[0].clone(), ("data-dir", None)])
         .unwrap_err();
     assert!(why.starts_with("both"), "{why}");
+}
+
+#[test]
+fn what_systemd_reads_differently_from_a_shell_is_named() {
+    let urls = "ETCD_ADVERTISE_CLIENT_URLS=https://10.0.0.1:2379";
+    let utf16 = "\u{feff}ETCD_NAME=e1".encode_utf16();
+    for (bytes, cause) in [
+        (
+            format!("{urls}  # ours").into_bytes(),
+            "the comment after ETCD_ADVERTISE_CLIENT_URLS",
+        ),
+        (utf16.flat_map(u16::to_le_bytes).collect(), "is in UTF-16"),
+    ] {
+        let mut etcd = etcd("", "");
+        etcd.service.files[0].text = bytes.into();
+        let why = etcd.settings().unwrap_err();
+        assert!(why.contains(cause), "{why}");
+    }
+    // etcd starts with this name, and a later assignment replaces the one with the comment.
+    let harmless = etcd("", &format!("ETCD_NAME=e#1\n{urls} # old\n{urls}\n"));
+    assert_eq!(harmless.settings().unwrap()["name"], "e#1");
 }
 
 #[test]

@@ -184,7 +184,7 @@ mod tests {
         ServiceFile {
             path: "file".into(),
             mode: 0o644,
-            text: text.to_owned(),
+            text: text.into(),
         }
     }
 

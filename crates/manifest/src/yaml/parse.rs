@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use etcdha_model::yaml::{self, LineIndex, Tree, YamlError, YamlProblem};
+use etcdha_model::yaml::{self, Tree, YamlError, YamlProblem};
 use etcdha_model::{InvalidText, decode_text};
 
 use crate::ManifestError;
@@ -51,12 +51,8 @@ fn text(bytes: &[u8]) -> Result<Cow<'_, str>, ManifestError> {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return Ok(Cow::Borrowed(text));
     }
-    decode_text(bytes).map_err(|InvalidText { offset }| {
-        let good = decode_text(bytes.get(..offset).unwrap_or_default());
-        let before = good.unwrap_or_default();
-        let at = LineIndex::new(&before).position(&before, before.len());
-        let byte = bytes.get(offset).copied().unwrap_or_default();
-        ManifestError::new(at, format!("the byte 0x{byte:02x}"), "text in UTF-8")
+    decode_text(bytes).map_err(|InvalidText { at }| {
+        ManifestError::new(at, "a byte that is not UTF-8", "text in UTF-8")
     })
 }
 
@@ -90,7 +86,7 @@ mod tests {
         );
         assert_eq!(
             parse(b"a: b\nc: \xff").unwrap_err().to_string(),
-            "2:4: the byte 0xff; expected text in UTF-8"
+            "2:4: a byte that is not UTF-8; expected text in UTF-8"
         );
     }
 

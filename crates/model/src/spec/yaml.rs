@@ -114,6 +114,9 @@ pub(super) fn parse(source: &str) -> Result<Tree, Box<Diagnostic>> {
     let tree = parsed.map_err(|error| Box::new(syntax_diagnostic(source, error)))?;
     let (mut open, mut count) = (vec![tree.root()], 0);
     while let Some(id) = open.pop() {
+        if let Some(diagnostic) = undecodable(source, Item::root(&tree).at(id)) {
+            return Err(Box::new(diagnostic));
+        }
         let before = open.len();
         open.extend(tree.items(id));
         open.extend(tree.entries(id).iter().map(|(_, value)| value));
@@ -130,6 +133,20 @@ pub(super) fn parse(source: &str) -> Result<Tree, Box<Diagnostic>> {
         }
     }
     Ok(tree)
+}
+
+/// A comment may be in any encoding, but in a value a lost character would name something else.
+fn undecodable(source: &str, item: Item<'_>) -> Option<Diagnostic> {
+    let NodeKind::Scalar { text, .. } = &item.tree.node(item.id).kind else {
+        return None;
+    };
+    text.contains(char::REPLACEMENT_CHARACTER).then(|| {
+        let diagnostic = Diagnostic::error("", "a value has a character that is not UTF-8");
+        let mut diagnostic = diagnostic.fix("save the file as UTF-8");
+        diagnostic.position = Some(item.span().position);
+        diagnostic.excerpt = excerpt(source, &[item.span()]);
+        diagnostic
+    })
 }
 
 fn syntax_diagnostic(source: &str, YamlError { at, problem }: YamlError) -> Diagnostic {

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::str::CharIndices;
 
 use super::{is_line_break, is_space, is_variable_name};
+use crate::FileText;
 
 /// The characters that a backslash escapes within double quotes.
 const ESCAPED: &str = "\"\\`$";
@@ -21,7 +22,7 @@ pub struct ServiceFile {
     pub path: PathBuf,
     /// Its permission bits.
     pub mode: u32,
-    pub text: String,
+    pub text: FileText,
 }
 
 impl ServiceFile {
@@ -41,15 +42,17 @@ impl ServiceFile {
                 Some('"') => double_quoted(value),
                 _ => quoted_value(value),
             };
-            self.text.replace_range(old.written, &written);
+            self.replace(old.written, &written);
             return;
         }
         let is_crlf = self.text.contains("\r\n");
         let line_break = if is_crlf { "\r\n" } else { "\n" };
-        if self.text.ends_with(|c| !is_line_break(c)) {
-            self.text += line_break;
+        let mut text = self.text.to_string();
+        if text.ends_with(|c| !is_line_break(c)) {
+            text += line_break;
         }
-        self.text += &format!("{name}={}{line_break}", quoted_value(value));
+        text += &format!("{name}={}{line_break}", quoted_value(value));
+        self.text = self.text.edited(&text);
     }
 
     /// Removes every assignment of a variable, with its line.
@@ -61,8 +64,14 @@ impl ServiceFile {
             let rest = self.text[old.written.end..].trim_start_matches(blanks);
             let rest = rest.strip_prefix('\r').unwrap_or(rest);
             let end = self.text.len() - rest.strip_prefix('\n').unwrap_or(rest).len();
-            self.text.replace_range(start..end, "");
+            self.replace(start..end, "");
         }
+    }
+
+    fn replace(&mut self, range: Range<usize>, new: &str) {
+        let mut text = self.text.to_string();
+        text.replace_range(range, new);
+        self.text = self.text.edited(&text);
     }
 }
 
@@ -172,7 +181,7 @@ mod tests {
 
     fn file(text: &str) -> ServiceFile {
         ServiceFile {
-            text: text.to_owned(),
+            text: text.into(),
             ..ServiceFile::default()
         }
     }

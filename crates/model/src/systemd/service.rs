@@ -125,7 +125,7 @@ impl Service {
 
     /// Reads a unit's file and its drop-ins.
     pub fn of_files(unit_files: Vec<ServiceFile>, specifiers: &Specifiers) -> Self {
-        let unit = Unit::parse(unit_files.iter().map(|file| file.text.as_str()));
+        let unit = Unit::parse(readable(&unit_files));
         Self {
             unit_files,
             ..Self::of(&unit, specifiers)
@@ -144,7 +144,7 @@ impl Service {
     /// The service's variables. Those of a file win over `Environment=`, wherever that stands.
     pub fn environment(&self) -> BTreeMap<String, String> {
         let mut all = self.variables.clone();
-        all.extend(self.files.iter().flat_map(|file| variables(&file.text)));
+        all.extend(readable(&self.files).flat_map(variables));
         all
     }
 
@@ -166,6 +166,12 @@ impl Service {
         });
         expanded.collect()
     }
+}
+
+/// Returns the texts of the files that systemd understands. It finds no setting in UTF-16.
+fn readable(files: &[ServiceFile]) -> impl Iterator<Item = &str> {
+    let texts = files.iter().map(|file| &file.text);
+    texts.filter(|text| !text.is_utf16()).map(|text| &**text)
 }
 
 /// Replaces `${NAME}` and `$$`. Within a word, `$NAME` is ordinary text.
@@ -201,7 +207,7 @@ mod tests {
         let unit = Unit::parse([format!("[Service]\n{settings}").as_str()]);
         let mut service = Service::of(&unit, &specifiers);
         service.files.push(ServiceFile {
-            text: file.to_owned(),
+            text: file.into(),
             ..ServiceFile::default()
         });
         service

@@ -3,8 +3,9 @@
 //! Invariant: every byte of the input is accounted for. An unreadable block stays in the list as an
 //! error, and text around the blocks is reported, so that the caller decides what to tolerate.
 
-use etcdha_model::RemoteKey;
+use etcdha_model::{RemoteKey, decode_text};
 use serde::Serialize;
+use zeroize::Zeroizing;
 
 use super::certificate::CertificateFacts;
 use super::crl::CrlFacts;
@@ -395,6 +396,10 @@ fn material(shape: Shape, bytes: &[u8], place: BlockLocation) -> Result<Material
 fn looks_like(bytes: &[u8]) -> String {
     let size = format!("{} bytes", bytes.len());
     let Ok(text) = std::str::from_utf8(bytes) else {
+        let decoded = decode_text(bytes).map(|text| Zeroizing::new(text.into_owned()));
+        if decoded.is_ok_and(|text| text.contains("-----BEGIN ")) {
+            return format!("PEM in UTF-16 ({size}), which etcd can't read: save it as UTF-8");
+        }
         let kind = match der::check_length(bytes) {
             Err(DerFault::CutOff { expected, .. }) => {
                 return format!("DER that is cut off: {size} of {expected}");

@@ -394,6 +394,7 @@ fn errors_are_reported_with_their_location() {
             b"MIIBIjANBgkq\nhkiG9w0B\n".to_vec(),
             "byte 0: found base64 without its BEGIN and END lines (22 bytes), expected PEM text or DER bytes".into(),
         ),
+        ("\u{feff}-----BEGIN X".encode_utf16().flat_map(u16::to_le_bytes).collect(), "byte 0: found PEM in UTF-16 (26 bytes), which etcd can't read: save it as UTF-8, expected PEM text or DER bytes".into()),
         (b"\xff\xfe\x00".to_vec(), "byte 0: found binary data (3 bytes), expected PEM text or DER bytes".into()),
         (
             der[..der.len() - 1].to_vec(),

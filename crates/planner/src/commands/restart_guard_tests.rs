@@ -206,7 +206,7 @@ impl Scene {
         read_pod(
             &mut config,
             &ServiceFile {
-                text: self.manifest.clone(),
+                text: self.manifest.as_str().into(),
                 ..ServiceFile::default()
             },
         );

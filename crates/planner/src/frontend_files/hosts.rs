@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend::hosts_lines;
-use etcdha_model::{ClusterSpec, Host, MemberSpec, NodeName, Refusal, RefusalId, Role, file_text};
+use etcdha_model::{ClusterSpec, Host, MemberSpec, NodeName, Refusal, RefusalId, Role};
 
 use super::NodeFile;
 
@@ -141,7 +141,7 @@ pub fn hosts(found: &[u8], names: &[HostName]) -> Result<NodeFile, HostsError> {
     Ok(NodeFile {
         path: PathBuf::from(HOSTS),
         mode: 0o644,
-        contents: file_text(&bytes),
+        contents: bytes.into(),
         what,
     })
 }

@@ -33,7 +33,7 @@ use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend_job::{
     FrontendJob, FrontendJobError, render_static_pod, render_unit,
 };
-use etcdha_model::{ClusterSpec, Frontend, MemberSpec, PlaneChoice};
+use etcdha_model::{ClusterSpec, FileText, Frontend, MemberSpec, PlaneChoice};
 use etcdha_steps::SetDrained;
 
 use crate::member_files::{MANIFEST_MODE, UNIT_MODE};
@@ -100,7 +100,7 @@ pub struct NodeFile {
     /// Permission bits.
     pub mode: u32,
     /// The whole text; never a secret.
-    pub contents: String,
+    pub contents: FileText,
     /// A description for display.
     pub what: String,
 }
@@ -115,7 +115,7 @@ impl NodeFile {
         Self {
             path: path.into(),
             mode,
-            contents,
+            contents: contents.into(),
             what: what.into(),
         }
     }

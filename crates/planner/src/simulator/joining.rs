@@ -48,7 +48,7 @@ pub(super) fn write(inventory: &mut Inventory, node: Option<&NodeName>, file: &W
             .member(&host.name)
             .is_some_and(|member| file.path == supervisor_file(spec, member))
     {
-        host.manifest = Some(file.contents.clone());
+        host.manifest = Some(file.contents.to_string());
     }
 }
 
@@ -174,7 +174,7 @@ pub(super) fn repoint(inventory: &mut Inventory, node: Option<&NodeName>, repoin
         .flat_map(|facts| &mut facts.nodes);
     for repointed in nodes.filter(|repointed| Some(&repointed.name) == node) {
         if let FoundManifest::One(manifest) = &mut repointed.manifest {
-            manifest.text.clone_from(&repoint.file.contents);
+            manifest.text = repoint.file.contents.to_string();
             manifest.settings.etcd = repoint.etcd.clone();
         }
         repointed.running = Some(repoint.etcd.flags.clone());

@@ -1,6 +1,6 @@
 //! Preconditions on the files that a step changes.
 
-use etcdha_model::{RemoteKey, Sha256, file_bytes, recorded_sha256};
+use etcdha_model::{RemoteKey, Sha256, recorded_sha256};
 use serde::{Deserialize, Serialize};
 
 /// What a step expects to find at a path.
@@ -24,13 +24,13 @@ impl FileExpectation {
         }
     }
 
-    /// Expects the file that was read as this text.
-    pub fn of_text(text: &str) -> Self {
-        Self::of(&file_bytes(text))
+    /// Expects the bytes of a [`etcdha_model::FileText`], or of a string that is a whole file.
+    pub fn of_text(text: impl AsRef<[u8]>) -> Self {
+        Self::of(text.as_ref())
     }
 
     /// Tells whether this is the text that a step has recorded, in full or as a digest.
-    pub fn is_recorded_as(&self, recorded: &str) -> bool {
+    pub fn is_recorded_as(&self, recorded: impl AsRef<[u8]>) -> bool {
         matches!(self, Self::Sha256 { hash } if *hash == recorded_sha256(recorded))
     }
 }

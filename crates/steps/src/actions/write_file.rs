@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use etcdha_model::FileText;
 use etcdha_model::systemd::ServiceFile;
 use serde::{Deserialize, Serialize};
 
@@ -18,10 +19,9 @@ pub struct WriteFile {
     pub path: PathBuf,
     /// Permission bits.
     pub mode: u32,
-    /// The whole text, which is written as [`etcdha_model::file_bytes`]. In a step from a receipt
-    /// it may be a digest: see [`etcdha_model::is_recorded_as`].
-    #[serde(serialize_with = "etcdha_model::serialize_recorded")]
-    pub contents: String,
+    /// The whole file. In a step from a receipt it may be a digest: see
+    /// [`etcdha_model::is_recorded_as`].
+    pub contents: FileText,
     /// What must be there now.
     pub expect: FileExpectation,
     /// The joining member that this file starts. Undoing then removes the file even if an earlier
@@ -43,14 +43,14 @@ impl Description for WriteFile {
 }
 
 impl WriteFile {
-    /// Returns the step that gives a file, as it was read, new contents.
-    pub fn replacing(file: &ServiceFile, contents: String) -> Self {
+    /// Returns the step that gives a file, as it was read, a new text in its own encoding.
+    pub fn replacing(file: &ServiceFile, text: impl AsRef<str>) -> Self {
         let name = file.path.file_name().unwrap_or_default();
         Self {
             what: name.display().to_string(),
             path: file.path.clone(),
             mode: file.mode,
-            contents,
+            contents: file.text.edited(text.as_ref()),
             expect: FileExpectation::of_text(&file.text),
             starts: None,
         }

@@ -59,7 +59,7 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
             what: file.path.display().to_string(),
             path: file.path.clone(),
             mode: file.mode,
-            contents: String::from_utf8_lossy(&file.contents).into_owned(),
+            contents: file.contents.to_vec().into(),
             expect: expectation(found.as_deref()),
             starts: None,
         }));

@@ -172,9 +172,9 @@ fn frontend(
         error => BundlingError::Frontend(error),
     })?;
     let files = files.into_iter();
-    bundle
-        .files
-        .extend(files.map(|file| BundleFile::new(file.path, file.mode, file.contents)));
+    bundle.files.extend(
+        files.map(|file| BundleFile::new(file.path, file.mode, file.contents.into_bytes())),
+    );
 
     bundle.next.push(
         FrontEndRequest::Install {

@@ -79,7 +79,7 @@ pub fn plan(
                 what: path.display().to_string(),
                 path: path.clone(),
                 mode: 0o644,
-                contents: wanted.pem(),
+                contents: wanted.pem().into(),
                 expect: old
                     .as_deref()
                     .map_or(FileExpectation::Absent, FileExpectation::of),

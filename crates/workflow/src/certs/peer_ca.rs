@@ -105,7 +105,7 @@ pub(crate) fn installation(
             what: "the certificate of the CA for peers".to_owned(),
             path: ca.path.clone(),
             mode: 0o644,
-            contents: pem(&ca.trusted),
+            contents: pem(&ca.trusted).into(),
             expect: FileExpectation::Absent,
             starts: None,
         })));

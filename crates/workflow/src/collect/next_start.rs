@@ -69,7 +69,7 @@ fn read(
             let file = ServiceFile {
                 path: pod.path,
                 mode: pod.mode,
-                text: pod.text,
+                text: pod.text.into(),
             };
             read_pod(config, &file);
         }

@@ -13,6 +13,7 @@ use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::pod::StaticPod;
+use etcdha_model::FileText;
 use etcdha_planner::commands::apply::masters::{pod_of, text_of};
 use etcdha_steps::KUBELET_CONF;
 
@@ -194,7 +195,7 @@ fn process(node: &Node, component: Component) -> Result<Process, FileError> {
 pub(crate) fn read_component(
     node: &Node,
     component: Component,
-) -> Result<(ComponentPod, String), ObserveError> {
+) -> Result<(ComponentPod, FileText), ObserveError> {
     let found = components::observe(node, component)?;
     Ok((pod_of(&found)?, text_of(&found)))
 }

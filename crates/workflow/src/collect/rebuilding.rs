@@ -14,7 +14,7 @@ use etcdha_inventory::restoring::MemberTarget;
 use etcdha_inventory::{Fact, Inventory, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_model::host::TcpProbeResult;
-use etcdha_model::{EtcdUrl, Host, NodeName, file_text};
+use etcdha_model::{EtcdUrl, FileText, Host, NodeName, file_text};
 use etcdha_planner::commands::restore::rebuild::{
     PathsToExamine, RebuildRequest, former_ports, member_restore, restored_members,
 };
@@ -124,7 +124,7 @@ pub(crate) async fn kept_master(
     spec: &Cluster,
     node: &Node,
     apiserver: ComponentPod,
-    manifest: String,
+    manifest: FileText,
     timeout: Duration,
 ) -> Result<KeptMaster, FileError> {
     let mut other_servers = Vec::new();

@@ -8,9 +8,7 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::{self, FileError};
 use etcdha_manifest::check_release;
 use etcdha_manifest::kubeadm::check_stacked_release;
-use etcdha_model::{
-    CheckedSpec, ClusterSpec, Diagnostic, InvalidText, Severity, SpecError, decode_text,
-};
+use etcdha_model::{CheckedSpec, ClusterSpec, Diagnostic, Severity, SpecError, file_text};
 
 use super::kubeadm_file::adopt_image_repository;
 
@@ -39,12 +37,6 @@ pub enum ClusterFileError {
     /// It can't be read.
     #[error(transparent)]
     Unreadable(#[from] FileError),
-    #[error("{} is not text from byte {offset} on", path.display())]
-    NotText {
-        path: PathBuf,
-        /// The offset of the first invalid byte.
-        offset: usize,
-    },
     /// It has validation errors.
     #[error("{}: {error}", path.display())]
     Invalid {
@@ -117,10 +109,7 @@ fn read_cluster_file(path: &Path) -> Result<Option<ClusterFile>, ClusterFileErro
 /// # Errors
 /// It is not a valid cluster file.
 pub fn parse_cluster_file(path: &Path, bytes: &[u8]) -> Result<ClusterFile, ClusterFileError> {
-    let text = decode_text(bytes).map_err(|InvalidText { offset }| ClusterFileError::NotText {
-        path: path.to_owned(),
-        offset,
-    })?;
+    let text = file_text(bytes);
     let parsed = ClusterSpec::parse(&text).map_err(|error| ClusterFileError::Invalid {
         path: path.to_owned(),
         error,
@@ -133,7 +122,7 @@ pub fn parse_cluster_file(path: &Path, bytes: &[u8]) -> Result<ClusterFile, Clus
     Ok(ClusterFile {
         path: path.to_owned(),
         checked,
-        text: text.to_string(),
+        text,
     })
 }
 
@@ -149,14 +138,18 @@ mod tests {
         assert!(matches!(error, ClusterFileError::Missing { .. }));
         files::write_atomic(&path, b"name: \xff", 0o644).unwrap();
         let error = load_cluster_file(Some(&path)).unwrap_err();
-        assert!(matches!(error, ClusterFileError::NotText { offset: 6, .. }));
+        let ClusterFileError::Invalid { error, .. } = error else {
+            panic!("{error}");
+        };
+        assert!(format!("{error:?}").contains("a value has a character that is not UTF-8"));
 
         // As Windows editors save it.
         let text = "kind: Cluster\r\napiVersion: etcdha.dev/v1alpha1\r\nname: prod\r\netcd: {version: 3.5.16}\r\n\
             members: [{name: m1, address: 10.0.0.1}]\r\n";
         let utf16 = "\u{feff}".encode_utf16().chain(text.encode_utf16());
         let utf16 = utf16.flat_map(u16::to_le_bytes).collect();
-        for saved in [format!("\u{feff}{text}").into_bytes(), utf16] {
+        let with_comment = [b"# B\xfcro\r\n", text.as_bytes()].concat();
+        for saved in [format!("\u{feff}{text}").into_bytes(), utf16, with_comment] {
             files::write_atomic(&path, &saved, 0o644).unwrap();
             let file = load_cluster_file(Some(&path)).unwrap().unwrap();
             assert_eq!(file.checked.spec.name, "prod");

@@ -9,7 +9,7 @@ use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
 use etcdha_model::request::Query;
-use etcdha_model::{MemberSpec, RefusalId, advice, file_bytes};
+use etcdha_model::{MemberSpec, RefusalId, advice};
 use etcdha_planner::frontend_files::{
     CONFIG_DIR, FrontendKind, HOSTS, NodeFile, NodeRequest, ProxyKind, ProxyRequest, files, hosts,
     name_conflict, names, port_differs, proxy_files, resolves_to_self,
@@ -208,7 +208,7 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
     for file in rendered {
         let path = destination(request, &file.path)?;
         let found = fs::read_optional(&path)?;
-        if found.as_deref() == Some(&file_bytes(&file.contents)) {
+        if found.as_deref() == Some(file.contents.as_bytes()) {
             continue;
         }
         let expect = match &found {

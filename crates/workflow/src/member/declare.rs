@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_host::{files, stat};
 use etcdha_manifest::member_lists::with_new_member;
-use etcdha_model::{ClusterSpec, MemberSpec, RefusalId};
+use etcdha_model::{ClusterSpec, FileText, MemberSpec, RefusalId};
 use etcdha_planner::commands::issue::local_step;
 use etcdha_steps::{Action, FileExpectation, Plan, WriteFile};
 
@@ -13,10 +13,9 @@ use crate::{ObserveError, Refusal};
 
 /// Plans the edit of the file at `path`, which keeps all that it has.
 pub(super) fn plan(path: &Path, members: &[MemberSpec]) -> Result<Plan, ObserveError> {
-    let bytes = files::read(path)?;
+    let before = FileText::from(files::read(path)?);
     let names = Vec::from_iter(members.iter().map(|it| it.name.as_str())).join(", ");
-    let text = std::str::from_utf8(&bytes).ok();
-    let contents = text.and_then(|text| edited(text, members)).ok_or_else(|| {
+    let text = edited(&before, members).ok_or_else(|| {
         let what = format!("{names} can't be added to {}", path.display());
         let fix = "add each under members: with its name, address and ssh:, then name it alone";
         Refusal::new(RefusalId::UpdateByHand, what, fix)
@@ -26,8 +25,8 @@ pub(super) fn plan(path: &Path, members: &[MemberSpec]) -> Result<Plan, ObserveE
         what: format!("{names} to the cluster file"),
         path: path.to_owned(),
         mode: stat::require(path)?.mode,
-        contents,
-        expect: FileExpectation::of(&bytes),
+        contents: before.edited(&text),
+        expect: FileExpectation::of_text(&before),
         starts: None,
     };
     Ok(Plan {

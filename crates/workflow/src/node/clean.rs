@@ -13,7 +13,7 @@ use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::node_setup::FSTAB;
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
 use etcdha_model::host::{KernelChange, MODULES_FILE, SETTINGS_FILE};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted, file_text};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted};
 use etcdha_planner::commands::node_prepare::{self, DISABLED_PREFIX, FILE_HEADER, interleave};
 use etcdha_planner::frontend_files::{HOSTS, config_path};
 use etcdha_planner::member_files::etcd_manifest;
@@ -274,7 +274,7 @@ fn revert_file(path: &str, mode: u32, found: &[u8]) -> Result<Option<Action>, Ho
         what: format!("{path} {how}"),
         path: path.into(),
         mode,
-        contents: file_text(&left),
+        contents: left.into(),
         expect,
         starts: None,
     })))

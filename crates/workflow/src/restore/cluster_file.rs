@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_host::files;
 use etcdha_inventory::backup_files::OpenedFiles;
-use etcdha_model::{ClusterSpec, decode_text};
+use etcdha_model::{ClusterSpec, file_text};
 use etcdha_planner::commands::restore::rebuild::{ClusterFileContents, NewHost, with_hosts};
 
 use crate::config::file::{ClusterFile, ClusterFileError, DEFAULT_PATHS, parse_cluster_file};
@@ -35,7 +35,7 @@ impl RebuildFile {
             Some(own) => own,
             None => parse_cluster_file(Path::new(DEFAULT_PATHS[0]), bytes)?,
         };
-        let mut text = decode_text(bytes).unwrap_or_default().to_string();
+        let mut text = file_text(bytes);
         // This parse leaves relative paths as they are written.
         if let Ok(written) = ClusterSpec::parse(&text)
             && let Some(changed) = with_hosts(written.spec, hosts)

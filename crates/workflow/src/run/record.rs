@@ -161,7 +161,10 @@ fn edit_of<'p>(path: &Path, plan: &'p Plan) -> Option<&'p str> {
         .filter(|it| it.on == Target::Operator)
         .rev();
     local.find_map(|step| match &step.action {
-        Action::WriteFile(file) if absolute(&file.path) == path => Some(file.contents.as_str()),
+        Action::WriteFile(file) if absolute(&file.path) == path => {
+            // As in a file that has been loaded, so that the two compare equal.
+            Some(file.contents.trim_start_matches('\u{feff}'))
+        }
         _ => None,
     })
 }

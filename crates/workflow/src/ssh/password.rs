@@ -139,7 +139,13 @@ fn read(variable: &str, path: &Path) -> Result<Zeroizing<String>, SshError> {
             .map(Zeroizing::new)
             .map_err(|error| error.to_string())
     };
-    text.map_err(SshError::Local)
+    let text = text.map_err(SshError::Local)?;
+    // Trying another password than the one in the file could lock the account.
+    if text.contains(char::REPLACEMENT_CHARACTER) {
+        let what = format!("the file that {variable} names is not UTF-8; save it as UTF-8");
+        return Err(SshError::Local(what));
+    }
+    Ok(text)
 }
 
 fn prompt_on_terminal(destination: &str) -> Option<Zeroizing<String>> {

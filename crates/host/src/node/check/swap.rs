@@ -69,7 +69,7 @@ pub(super) fn swap_units(node: &Node) -> Result<Vec<String>, FileError> {
     let mut found = Vec::new();
     for name in names {
         let files = unit_files(node.into(), &name, &directories)?.into_iter();
-        let mut texts: Vec<_> = files.map(|file| file.text).collect();
+        let mut texts: Vec<_> = files.map(|file| file.text.to_string()).collect();
         if texts.is_empty() {
             // It is masked, unless its generator has not run yet.
             if !zram.contains(&name) || read(node, &directories[0].join(&name))?.is_some() {
@@ -95,7 +95,7 @@ fn zram_units(node: &Node) -> Result<BTreeSet<String>, FileError> {
     for root in CONFIG_ROOTS {
         let path = format!("{root}/systemd/zram-generator.conf");
         if let Some(text) = read(node, Path::new(&path))? {
-            texts.push(text);
+            texts.push(text.to_string());
             break;
         }
     }

@@ -346,7 +346,7 @@ impl<'a> Builder<'a> {
             what: format!("etcd.yaml (existing, {} members)", self.members.len()),
             path: etcd_manifest(),
             mode: MANIFEST_MODE,
-            contents,
+            contents: contents.into(),
             expect,
             starts: Some(member.clone()),
         })

@@ -12,7 +12,7 @@ use std::path::Path;
 use etcdha_inventory::joining::{Inherited, JoiningHost};
 use etcdha_manifest as manifest;
 use etcdha_model::host::DataDirState;
-use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, advice};
+use etcdha_model::{FileText, MemberSpec, PeerUrl, Refusal, RefusalId, advice};
 use etcdha_steps::{
     Action, FileExpectation, JoinTarget, SetService, StartService, WaitTried, WriteFile,
 };
@@ -145,11 +145,21 @@ impl Builder<'_> {
             .service
             .as_ref()
             .and_then(|service| service.environment.as_ref());
-        let mut environment = write(&service.environment_file, files.environment, found, member);
+        let mut environment = write(
+            &service.environment_file,
+            files.environment.into(),
+            found,
+            member,
+        );
         environment.what += &format!(" (existing, {listed} members)");
         // The unit comes first: a later run uses it to recognize the environment file as ours.
         Ok(vec![
-            write(&service.unit, files.unit, target.manifest.as_ref(), member),
+            write(
+                &service.unit,
+                files.unit.into(),
+                target.manifest.as_ref(),
+                member,
+            ),
             environment,
         ])
     }
@@ -191,15 +201,18 @@ Refusal::new(RefusalId::ManifestImpossible, what, fix)
     Ok(Vec::from_iter(files).into_iter().rev().collect())
 }
 
-fn write(path: &Path, contents: String, old: Option<&String>, member: &JoinTarget) -> WriteFile {
+fn write(
+    path: &Path,
+    contents: FileText,
+    old: Option<impl AsRef<[u8]>>,
+    member: &JoinTarget,
+) -> WriteFile {
     WriteFile {
         what: file_name(path),
         path: path.to_owned(),
         mode: UNIT_MODE,
         contents,
-        expect: old.map_or(FileExpectation::Absent, |text| {
-            FileExpectation::of_text(text)
-        }),
+        expect: old.map_or(FileExpectation::Absent, FileExpectation::of_text),
         starts: Some(member.clone()),
     }
 }

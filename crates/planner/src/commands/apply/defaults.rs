@@ -9,7 +9,9 @@ use etcdha_manifest::etcd_release::settings_of;
 use etcdha_manifest::member_lists::{
     with_accepted_codes, with_ca, with_extra_args, with_scalar, with_setting,
 };
-use etcdha_model::{CaFiles, ClusterSpec, Endpoint, EtcdVersion, ExtraArg, Refusal, RefusalId};
+use etcdha_model::{
+    CaFiles, ClusterSpec, Endpoint, EtcdVersion, ExtraArg, FileText, Refusal, RefusalId,
+};
 use etcdha_steps::{FileExpectation, WriteFile};
 
 /// What the file lacks.
@@ -83,8 +85,8 @@ impl Defaults {
             fixes.push(format!("{items} in the list etcd.extraArgs"));
         }
         let names = names.join(" and ");
-        let text = std::str::from_utf8(&file.bytes).ok();
-        let contents = text.and_then(|text| self.edited(text)).ok_or_else(|| {
+        let before = FileText::from(file.bytes.clone());
+        let text = self.edited(&before).ok_or_else(|| {
             let what = format!("{names} can't be added to {}", path.display());
             Refusal::new(
                 RefusalId::EndpointByHand,
@@ -96,7 +98,7 @@ impl Defaults {
             what: format!("{names} to the cluster file"),
             path: path.to_owned(),
             mode: file.mode,
-            contents,
+            contents: before.edited(&text),
             expect: FileExpectation::of(&file.bytes),
             starts: None,
         })
@@ -185,5 +187,22 @@ mod tests {
         assert_eq!(after.lines().count(), before.lines().count() + 5);
         // The file of `discover` lacks the sections, too.
         assert!(defaults.edited(&generated.render_short()).is_some());
+    }
+
+    #[test]
+    fn a_file_from_windows_is_completed_in_its_own_encoding() {
+        let defaults = Defaults::of_settings([("max-wals".to_owned(), "7".to_owned())].into());
+        let before = etcdha_examples::MASTERS_AND_WORKER;
+        let after = defaults.edited(before).unwrap();
+        let in_utf16 = |text: &str| {
+            let marked = format!("\u{feff}{text}");
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect()
+        };
+        let with_comment = |text: &str| [b"# B\xfcro\n", text.as_bytes()].concat();
+        for save in [in_utf16, with_comment] as [fn(&str) -> Vec<u8>; 2] {
+            let (bytes, mode) = (save(before), 0o644);
+            let write = defaults.edit_of(Path::new("etcdha.yaml"), &FoundFile { bytes, mode });
+            assert_eq!(write.unwrap().contents.into_bytes(), save(&after));
+        }
     }
 }

@@ -231,7 +231,7 @@ fn write(path: &Path, remark: &str, contents: String, expect: FileExpectation) -
         what: format!("{}{remark}", path.file_name().unwrap_or_default().display()),
         path: path.to_owned(),
         mode: UNIT_MODE,
-        contents,
+        contents: contents.into(),
         expect,
         starts: None,
     })

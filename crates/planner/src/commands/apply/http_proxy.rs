@@ -53,14 +53,14 @@ fn edit_drop_in(service: &Service, change: &Bypass) -> Option<WriteFile> {
     let index = service.unit_files.iter().rposition(has_it)?;
     let mut files = service.unit_files.clone();
     let text = files[index].text.replace(&old, &new);
-    files[index].text.clone_from(&text);
+    files[index].text = files[index].text.edited(&text);
     let environment = Service::of_files(files, &service.specifiers).environment();
     (environment.get(change.variable) == Some(&change.after))
         .then(|| WriteFile::replacing(&service.unit_files[index], text))
 }
 
 fn own_drop_in(service: &Service, change: &Bypass) -> WriteFile {
-    let contents = kubelet::drop_in([(change.variable, change.after.as_str())]);
+    let contents = kubelet::drop_in([(change.variable, change.after.as_str())]).into();
     let mut files = service.unit_files.iter();
     let existing = files.find(|file| file.path.as_os_str() == BYPASS_DROP_IN);
     WriteFile {
@@ -115,7 +115,7 @@ mod tests {
         let file = |path: &str, text: &str| ServiceFile {
             path: path.into(),
             mode: 0o644,
-            text: text.to_owned(),
+            text: text.into(),
         };
         let edited = |unit_path: &str, environment_file: &str| {
             let unit = file(

@@ -7,7 +7,7 @@ use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_model::request::{Backup, WorkflowRequest};
 use etcdha_model::{
-    KubernetesVersion, NodeName, Refusal, RefusalId, advice, file_text, without_credentials,
+    FileText, KubernetesVersion, NodeName, Refusal, RefusalId, advice, without_credentials,
 };
 use etcdha_steps::{Action, FileExpectation, Step, WaitLease, WriteFile};
 
@@ -125,7 +125,7 @@ pub fn elections(
             what: format!("--leader-elect=true for {program}"),
             path: component.manifest().into(),
             mode: MANIFEST_MODE,
-            contents,
+            contents: text.edited(&contents),
             expect: FileExpectation::of_text(&text),
             starts: None,
         };
@@ -142,8 +142,9 @@ pub fn elections(
 }
 
 /// Returns the text of a component's manifest, which is empty if there is none.
-pub fn text_of(found: &ComponentFacts) -> String {
-    file_text(found.manifest.as_ref().map_or(&[], |file| &file.bytes))
+pub fn text_of(found: &ComponentFacts) -> FileText {
+    let bytes = found.manifest.as_ref().map(|file| file.bytes.clone());
+    bytes.unwrap_or_default().into()
 }
 
 /// Parses a component's manifest.

@@ -23,7 +23,7 @@ pub fn keep_replaced(cert: &Path, old: &CertificateFacts) -> Step {
         what: path.display().to_string(),
         path,
         mode: 0o644,
-        contents: pem(std::slice::from_ref(old)),
+        contents: pem(std::slice::from_ref(old)).into(),
         expect: FileExpectation::Absent,
         starts: None,
     };

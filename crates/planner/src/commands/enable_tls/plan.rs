@@ -260,7 +260,7 @@ fn edit(member: &mut TlsMember, changes: &Changes) -> Result<WriteFile, String> 
 }
 
 fn declaration(file: &ServiceFile, for_clients: bool) -> Result<Option<WriteFile>, Refusal> {
-    let has_tls = |text: &String| {
+    let has_tls = |text: &str| {
         ClusterSpec::parse(text).is_ok_and(|checked| {
             (checked.spec.etcd.client_tls || !for_clients) && checked.spec.etcd.peer_tls
         })
@@ -271,14 +271,14 @@ fn declaration(file: &ServiceFile, for_clients: bool) -> Result<Option<WriteFile
     let edited = ["peerTls"]
         .into_iter()
         .chain(for_clients.then_some("clientTls"))
-        .try_fold(file.text.clone(), |text, key| {
+        .try_fold(file.text.to_string(), |text, key| {
             with_scalar(&text, Some("etcd"), key, Some("true"))
         });
-    let text = edited.filter(has_tls).ok_or_else(|| {
+    let text = edited.filter(|text| has_tls(text)).ok_or_else(|| {
         Refusal::new(
             RefusalId::UpdateByHand,
             format!("{} can't be edited", file.path.display()),
-            "save it as UTF-8, without aliases under etcd:",
+            "write it without aliases under etcd:",
         )
     })?;
     Ok(Some(WriteFile::replacing(file, text)))

@@ -388,7 +388,7 @@ fn write(
         expect: found.map_or(FileExpectation::Absent, FileExpectation::of),
         path,
         mode,
-        contents,
+        contents: contents.into(),
         starts: None,
     })))
 }

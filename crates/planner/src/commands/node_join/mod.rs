@@ -254,7 +254,7 @@ fn install(
             what: "the list of masters that the front end follows".into(),
             path: published::copy_path(),
             mode: 0o600,
-            contents: published::render_copy(&installed, &installed),
+            contents: published::render_copy(&installed, &installed).into(),
             expect: found.map_or(FileExpectation::Absent, FileExpectation::of),
             starts: None,
         };

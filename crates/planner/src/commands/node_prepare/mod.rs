@@ -11,7 +11,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::node_setup::HostToPrepare;
-use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, counted};
+use etcdha_model::{ClusterSpec, FileText, NodeName, Refusal, RefusalId, counted};
 use etcdha_steps::{Action, FileExpectation, Plan, Step, WriteFile};
 
 use self::kernel::{modules, settings};
@@ -90,13 +90,13 @@ fn write(
     what: &str,
     path: &str,
     found: Option<&[u8]>,
-    contents: String,
+    contents: impl Into<FileText>,
 ) -> Action {
     Action::WriteFile(WriteFile {
         what: what.to_owned(),
         path: PathBuf::from(path),
         mode: host.modes.get(path).copied().unwrap_or(0o644),
-        contents,
+        contents: contents.into(),
         expect: found.map_or(FileExpectation::Absent, FileExpectation::of),
         starts: None,
     })

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use crate::frontend_files::{HOSTS, name_conflict};
 use etcdha_inventory::node_setup::{HostToPrepare, ResolvedName};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName};
-use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId, counted, file_text};
+use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId, counted};
 use etcdha_steps::Action;
 
 use super::write;
@@ -92,7 +92,6 @@ pub(super) fn names(spec: &ClusterSpec, host: &HostToPrepare) -> Result<Option<A
         // The host prefers DNS to `/etc/hosts`, so there is nothing to do here.
         return Ok(None);
     }
-    let text = file_text(&text);
     let what = format!(
         "/etc/hosts with the names of {}",
         counted(all.len(), "node")

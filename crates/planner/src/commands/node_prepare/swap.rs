@@ -26,16 +26,15 @@ pub(super) fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
     }
     let mut actions = Vec::new();
     if !facts.fstab_swaps.is_empty() {
-        let text = file_text(&host.fstab);
-        let lines = text.split_inclusive('\n').map(|line| {
-            if is_swap_line(line) {
-                format!("{DISABLED_PREFIX}{line}")
-            } else {
-                line.to_owned()
+        let mut fstab = Vec::new();
+        for line in host.fstab.split_inclusive(|byte| *byte == b'\n') {
+            if is_swap_line(&file_text(line)) {
+                fstab.extend(DISABLED_PREFIX.as_bytes());
             }
-        });
+            fstab.extend(line);
+        }
         let what = "/etc/fstab without swap";
-        actions.push(write(host, what, FSTAB, Some(&host.fstab), lines.collect()));
+        actions.push(write(host, what, FSTAB, Some(&host.fstab), fstab));
     }
     for unit in &facts.swap_units {
         let (path, settings) = swap_drop_in(unit);

@@ -122,11 +122,11 @@ fn edited_file(
         Refusal::new(
             RefusalId::UpdateByHand,
             what,
-            "save it as UTF-8, without aliases under etcd:, and without extraArgs that this \
+            "write it without aliases under etcd:, and without extraArgs that this \
              release lacks",
         )
     })?;
-    if text == file.text {
+    if file.text == text {
         return Ok(None);
     }
     facts.may_edit.clone()?;

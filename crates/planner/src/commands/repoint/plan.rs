@@ -93,7 +93,7 @@ fn node_steps(
         what: format!("{file_name} (etcd: {})", desired.label),
         path: current.path.clone(),
         mode: current.mode,
-        contents: with_attempt_number(node, current, desired)?,
+        contents: with_attempt_number(node, current, desired)?.into(),
         expect: expectation(node, current, desired),
         starts: None,
     };

@@ -126,7 +126,7 @@ impl<'a> Disk<'a> {
             what: what.to_owned(),
             path,
             mode: 0o600,
-            contents,
+            contents: contents.into(),
             expect,
             starts: None,
         };
@@ -176,7 +176,7 @@ pub(super) fn write_manifest(path: &str, contents: String) -> Action {
         what: path.to_owned(),
         path: path.into(),
         mode: MANIFEST_MODE,
-        contents,
+        contents: contents.into(),
         expect: FileExpectation::Absent,
         starts: None,
     })

@@ -382,7 +382,7 @@ fn writes((request, texts, observed): &ScheduleHost) -> Result<Vec<Action>, Refu
             what: (*name).to_owned(),
             path,
             mode: request.file.mode(),
-            contents: contents.clone(),
+            contents: contents.as_str().into(),
             expect,
             starts: None,
         }));

@@ -178,7 +178,7 @@ fn marker(moved: &Move) -> WriteFile {
         what: "the record of its old address".into(),
         path: MARKER.into(),
         mode: MARKER_MODE,
-        contents: format!("{}\n", moved.old),
+        contents: format!("{}\n", moved.old).into(),
         expect: FileExpectation::Absent,
         starts: None,
     }
@@ -322,7 +322,7 @@ impl Builder<'_> {
         if !serves {
             return Ok(());
         }
-        let is_affected = self.has_moved(node) || self.replaced(&apiserver.text) != apiserver.text;
+        let is_affected = self.has_moved(node) || apiserver.text != self.replaced(&apiserver.text);
         if let Some(api) = self.api(node).filter(|_| is_affected) {
             self.push(
                 &node.member.name,
@@ -417,7 +417,7 @@ impl Builder<'_> {
     }
 
     fn write(&mut self, node: &NodeFiles, file: &ServiceFile, contents: String) {
-        if contents != file.text {
+        if file.text != contents {
             let step = Action::WriteFile(WriteFile::replacing(file, contents));
             self.push(&node.member.name, step);
         }

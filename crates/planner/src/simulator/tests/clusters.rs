@@ -189,7 +189,7 @@ impl Shape {
                 .copies
                 .extend((flaw == Flaw::HasCopyOfManifest).then(|| "/etcd.bak".into()));
             host.setup = Fact::Known(setup);
-            host.start_file.known_mut().unwrap().file.text = manifest;
+            host.start_file.known_mut().unwrap().file.text = manifest.into();
         }
         if self.is_down(number) {
             host.process = Fact::Absent;

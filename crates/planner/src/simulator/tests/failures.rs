@@ -55,7 +55,7 @@ fn with_old_files(restart: &RestartMember, before: &Inventory) -> RestartMember 
     let mut back = restart.clone();
     for file in std::iter::once(&mut back.file).chain(&mut back.more_files) {
         let old = old_files.iter().find(|old| old.path == file.path).unwrap();
-        file.contents.clone_from(&old.text);
+        file.contents = old.text.as_str().into();
     }
     back
 }

@@ -65,7 +65,7 @@ fn service_file(path: &Path, text: String) -> ServiceFile {
     ServiceFile {
         path: path.to_owned(),
         mode: 0o600,
-        text,
+        text: text.into(),
     }
 }
 
@@ -258,7 +258,7 @@ impl Cluster {
             .known_mut()
             .unwrap()
             .file
-            .text = spec.render();
+            .text = spec.render().into();
         for (host, member) in inventory.hosts.iter_mut().zip(&spec.members) {
             host.name = member.name.clone();
             // The operator installs the program of a service's new release.

@@ -225,7 +225,7 @@ impl World {
         let manifest = ServiceFile {
             path: ETCD_MANIFEST.into(),
             mode: 0o600,
-            text: original.files[Path::new(ETCD_MANIFEST)].clone(),
+            text: original.files[Path::new(ETCD_MANIFEST)].clone().into(),
         };
         let start = repairing::StartFiles {
             setup: original.setup.clone(),

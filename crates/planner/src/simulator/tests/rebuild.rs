@@ -138,7 +138,7 @@ fn add_master(facts: &mut Rebuilding, spec: &ClusterSpec, first: &MemberSpec) {
     let manifest = files[std::path::Path::new(&Component::Apiserver.manifest())].clone();
     let kept = KeptMaster {
         apiserver: ComponentPod::parse(Component::Apiserver, manifest.as_bytes()).unwrap(),
-        manifest,
+        manifest: manifest.into(),
         listed: listed(1, &files),
         etcd_signer: None,
         other_servers: Vec::new(),

@@ -21,7 +21,7 @@ use etcdha_inventory::{CaCopy, Inventory, MANIFEST_DIR, PairState, PeerCa};
 use etcdha_manifest::{EtcdService, attempt_of, holds_etcd_pod};
 use etcdha_model::etcd::{ClusterError, ClusterView, MemberView};
 use etcdha_model::host::TcpProbeResult;
-use etcdha_model::{MemberSpec, file_text};
+use etcdha_model::{FileText, MemberSpec};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, Strictness, kinds_of};
 use etcdha_planner::commands::add::newcomers;
@@ -304,7 +304,7 @@ fn service(
         release: host
             .installs
             .or_else(|| etcd_service::release(&node, &program?)),
-        environment: environment.as_deref().map(file_text),
+        environment: environment.map(FileText::from),
         binary_exists: host.has_binary,
         is_managed: service.manage && systemd::is_controllable(&node.host)?,
         account: host.account,

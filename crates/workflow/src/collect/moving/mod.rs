@@ -147,7 +147,7 @@ fn restart(
             let edited = readdress_service(&etcd, &addresses(&request.spec, member));
             edited.map(|(file, contents, dropped_urls)| MovedFiles {
                 setup: EtcdSetup::of_service(declared.unit.clone(), etcd.clone()),
-                file: rewrite(member, (&file.path, file.mode, &file.text), contents),
+                file: rewrite(member, (&file.path, file.mode, &file.text), &contents),
                 dropped_urls,
                 restarted_by: if is_managed {
                     RestartedBy::Systemd(unit)

@@ -14,7 +14,7 @@ use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::etcd_edit::{FlagChanges, pod_with};
 use etcdha_manifest::{ClusterState, EtcdService, is_unit_of, render_unit};
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, file_text, replace_word};
+use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, replace_word};
 use etcdha_planner::loss::lost_files::ExternalMember;
 use etcdha_planner::member_files::unit_config;
 
@@ -119,7 +119,7 @@ fn model_in<'a>(spec: &'a ClusterSpec, backup: &OpenedFiles, is_pod: bool) -> Op
     let files = Vec::from_iter(files.map(|file| ServiceFile {
         path: file.path.to_owned(),
         mode: file.mode,
-        text: file_text(file.contents),
+        text: file.contents.to_vec().into(),
     }));
     // The addresses of a member that has moved since could not be replaced.
     let has_moved = !host.addresses.is_empty() && !host.addresses.contains(&member.address);
@@ -147,7 +147,7 @@ fn manifest(
         let extra = old.extra_addresses.iter().zip(&new.extra_addresses);
         words.extend(extra.map(|(old, new)| (old.to_string(), new.to_string())));
         for (old, new) in &words {
-            file.text = replace_word(&file.text, old, new);
+            file.text = file.text.edited(&replace_word(&file.text, old, new));
         }
         let entries = initial_cluster(spec).into_iter();
         let entries = Vec::from_iter(entries.map(|(name, url)| format!("{name}={url}")));
@@ -163,7 +163,7 @@ fn manifest(
         ];
         let changes = identity.map(|(flag, value)| (flag.to_owned(), Some(value)));
         let edited = pod_with(&file.text, &FlagChanges::from_iter(changes));
-        file.text = edited.map_err(unusable)?;
+        file.text = file.text.edited(&edited.map_err(unusable)?);
     }
     let setup = EtcdSetup::of_manifest(file.path.clone(), &file.text).ok_or_else(no_pod)?;
     let is_lost = own_file(&spec.node(member), &file.path)?.is_none();
@@ -242,7 +242,7 @@ fn adapted(
     if let Some(unit) = copy.service.unit_files.first_mut()
         && is_unit_of(&unit.text, &peer.name)
     {
-        unit.text = render_unit(&config).map_err(unusable)?.unit;
+        unit.text = render_unit(&config).map_err(unusable)?.unit.into();
     }
     Ok(copy)
 }

@@ -71,7 +71,7 @@ fn change_in(receipt: &Receipt, node: &NodeName) -> Option<LastRepoint> {
     });
     Some(LastRepoint {
         old_sha256: hash.clone(),
-        new_text: change.file.contents.clone(),
+        new_text: change.file.contents.to_string(),
         is_verified,
     })
 }

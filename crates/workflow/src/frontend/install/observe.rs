@@ -15,7 +15,7 @@ use etcdha_inventory::node_setup::{FoundFile, FrontEndHost, KernelFacts, UnitFac
 use etcdha_manifest::frontend_job;
 use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{
-    ClusterSpec, Drains, Frontend, NodeName, RealServer, VirtualService, decode_text,
+    ClusterSpec, Drains, Frontend, NodeName, RealServer, VirtualService, file_text,
 };
 use etcdha_planner::commands::frontend::install::{InstallRequest, cloud_init_template, kind_on};
 use etcdha_planner::frontend_files::{
@@ -275,6 +275,6 @@ pub(crate) fn installed_addresses(node: &Node) -> Result<Vec<SocketAddr>, FileEr
 /// A host's front end file, if it has a valid one.
 pub(crate) fn installed(host: &Host) -> Result<Option<Frontend>, FileError> {
     let bytes = files::read_optional(host.path(config_path()))?;
-    let parsed = bytes.and_then(|bytes| Frontend::parse(&decode_text(&bytes).ok()?).ok());
+    let parsed = bytes.and_then(|bytes| Frontend::parse(&file_text(&bytes)).ok());
     Ok(parsed.map(|it| it.frontend))
 }

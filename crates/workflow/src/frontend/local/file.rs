@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files;
-use etcdha_model::{ClusterSpec, Diagnostic, Frontend, InvalidText, SpecError, decode_text};
+use etcdha_model::{ClusterSpec, Diagnostic, Frontend, SpecError, file_text};
 
 use crate::config::file::ClusterFileError;
 
@@ -57,11 +57,7 @@ fn read_as_written(path: &Path) -> Result<Option<FrontendFile>, ClusterFileError
         return Ok(None);
     };
     let path = path.to_owned();
-    let text = match decode_text(&bytes) {
-        Ok(text) => text,
-        Err(InvalidText { offset }) => return Err(ClusterFileError::NotText { path, offset }),
-    };
-    match parse_either(&text) {
+    match parse_either(&file_text(&bytes)) {
         Ok((frontend, warnings)) => Ok(Some(FrontendFile {
             path,
             frontend,

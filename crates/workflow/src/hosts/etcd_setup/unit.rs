@@ -81,7 +81,7 @@ fn program_of(etcd: &EtcdService) -> Option<PathBuf> {
 pub(crate) fn flag_in_file(text: &str, flag: &str) -> Option<String> {
     let Ok(pod) = StaticPod::parse(text.as_bytes()) else {
         let file = ServiceFile {
-            text: text.to_owned(),
+            text: text.into(),
             ..ServiceFile::default()
         };
         return EtcdService::flag_in(file, flag);

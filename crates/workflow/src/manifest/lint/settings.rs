@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files;
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::lint::{Finding, lint_kubeadm, lint_service};
-use etcdha_model::decode_text;
 use etcdha_model::systemd::{Service, ServiceFile, Specifiers};
 
 use super::LintError;
@@ -94,11 +93,10 @@ fn read(path: &Path) -> Result<ServiceFile, LintError> {
     if bytes.len() > MAX_BYTES {
         return Err(unreadable(path, "it is larger than 1 MiB".to_owned()));
     }
-    let text = decode_text(&bytes).map(|text| text.to_string());
     Ok(ServiceFile {
         path: path.to_owned(),
         mode: 0o644,
-        text: text.unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()),
+        text: bytes.into(),
     })
 }
 

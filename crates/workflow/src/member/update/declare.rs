@@ -6,7 +6,7 @@ use std::path::Path;
 
 use etcdha_host::{files, stat};
 use etcdha_manifest::member_lists::{with_addresses, with_setting};
-use etcdha_model::{ClusterSpec, Host, NodeName, RefusalId};
+use etcdha_model::{ClusterSpec, FileText, Host, NodeName, RefusalId};
 use etcdha_steps::{FileExpectation, WriteFile};
 
 use crate::config::writable::ensure_writable;
@@ -54,16 +54,15 @@ pub fn declare(
     address: IpAddr,
     keeps_old: bool,
 ) -> Result<Option<WriteFile>, ObserveError> {
-    let bytes = files::read(path)?;
+    let text = FileText::from(files::read(path)?);
     let edit = || {
-        let text = std::str::from_utf8(&bytes).ok()?;
-        let before = ClusterSpec::parse(text).ok()?.spec;
+        let before = ClusterSpec::parse(&text).ok()?.spec;
         let wanted = moved(before.clone(), name, address, keeps_old);
         if wanted == before {
             return Some(None);
         }
         let mut edited = with_addresses(
-            text,
+            &text,
             name.as_str(),
             address,
             &wanted.member(name)?.extra_addresses,
@@ -79,7 +78,7 @@ pub fn declare(
         (ClusterSpec::parse(&edited).ok()?.spec == wanted).then_some(Some(edited))
     };
     let contents = edit().ok_or_else(|| {
-        let what = format!("{} can't be edited: expected UTF-8, and at {name} neither an alias nor a comment within [ ]", path.display());
+        let what = format!("{} can't be edited: expected at {name} neither an alias nor a comment within [ ]", path.display());
         let fix = format!("write address: {address} there, and the old one under extraAddresses:; then leave out --address");
         Refusal::new(RefusalId::UpdateByHand, what, fix)
     })?;
@@ -91,8 +90,8 @@ pub fn declare(
         what: "the cluster file".into(),
         path: path.to_owned(),
         mode,
-        contents,
-        expect: FileExpectation::of(&bytes),
+        contents: text.edited(&contents),
+        expect: FileExpectation::of_text(&text),
         starts: None,
     }))
 }

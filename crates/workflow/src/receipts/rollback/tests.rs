@@ -116,7 +116,7 @@ fn a_voter_keeps_its_manifest_its_data_and_its_place_in_the_list() {
         what: "etcd.yaml".into(),
         path: "/etcd.yaml".into(),
         mode: 0o600,
-        contents: String::new(),
+        contents: "".into(),
         expect: FileExpectation::Absent,
         starts: Some(member()),
     });

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use etcdha_host::{files, stat};
 use etcdha_manifest::member_lists::with_field;
-use etcdha_model::{BackupSpec, ClusterSpec, RefusalId};
+use etcdha_model::{BackupSpec, ClusterSpec, FileText, RefusalId};
 use etcdha_steps::{Action, FileExpectation, Step, Target, WriteFile};
 use serde_json::Value;
 
@@ -30,15 +30,14 @@ pub fn declare_encrypted(
     recipient: &str,
     installed: Option<BackupSpec>,
 ) -> Result<Declaration, ObserveError> {
-    let bytes = files::read(path)?;
-    let before = std::str::from_utf8(&bytes).map_err(|_| "it is not in UTF-8");
-    let text = before.and_then(|text| edited(text, recipient, installed)).map_err(|why| {
+    let before = FileText::from(files::read(path)?);
+    let text = edited(&before, recipient, installed).map_err(|why| {
         let what = format!("the key can't be declared in {}: {why}", path.display());
         let fix =
             "put the key's recipient into backup.recipients yourself, and leave out --backup-key";
         Refusal::new(RefusalId::UpdateByHand, what, fix)
     })?;
-    if text.as_bytes() == bytes {
+    if before == text {
         return Ok(Declaration { text, step: None });
     }
     ensure_writable(path)?;
@@ -46,8 +45,8 @@ pub fn declare_encrypted(
         what: "the encrypted backups to the cluster file".to_owned(),
         path: path.to_owned(),
         mode: stat::require(path)?.mode,
-        contents: text.clone(),
-        expect: FileExpectation::of(&bytes),
+        contents: before.edited(&text),
+        expect: FileExpectation::of_text(&before),
         starts: None,
     };
     let step = Some(Step::new(Target::Operator, Action::WriteFile(write)));

@@ -41,7 +41,7 @@ fn manifest_of<'a>(plan: &'a Plan, node: &str) -> &'a WriteFile {
 /// The manifest that a first run writes on m2.
 fn first_manifest(request: &Planning<AddRequest>) -> String {
     let plan = plan(request, &facts(request)).unwrap();
-    manifest_of(&plan, "m2").contents.clone()
+    manifest_of(&plan, "m2").contents.to_string()
 }
 
 /// m2 has joined as a learner and runs.
@@ -235,7 +235,7 @@ fn with_three_voters_there_is_nothing_to_do() {
 }
 
 fn written_on(plan: &Plan, node: &str) -> Option<String> {
-    Some(manifest_of(plan, node).contents.clone())
+    Some(manifest_of(plan, node).contents.to_string())
 }
 
 /// The same request with members under systemd.
@@ -299,7 +299,7 @@ fn a_running_service_needs_no_operator_action() {
         .collect();
     facts.view.members.push(member("m2", 12, true));
     let target = &mut facts.joining.hosts[0];
-    prepare(target, Some(written[0].clone()));
+    prepare(target, Some(written[0].to_string()));
     target.service.as_mut().unwrap().environment = Some(written[1].clone());
     target.data_dir = DataDirState::Member {
         member_id: MemberId(12),

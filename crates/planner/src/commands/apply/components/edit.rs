@@ -157,7 +157,7 @@ fn turn<'a>(
                 .manifest
                 .as_ref()
                 .map_or(MANIFEST_MODE, |file| file.mode),
-            contents,
+            contents: text.edited(&contents),
             expect: FileExpectation::of_text(&text),
             starts: None,
         },

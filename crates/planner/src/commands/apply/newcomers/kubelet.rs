@@ -411,7 +411,7 @@ fn environment(
         what: format!("the variables of {}'s kubelet", model.member.name),
         path: ENVIRONMENT_DROP_IN.into(),
         mode: 0o600,
-        contents: drop_in(variables),
+        contents: drop_in(variables).into(),
         expect: FileExpectation::Absent,
         starts: None,
     })

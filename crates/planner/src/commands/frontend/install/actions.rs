@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_inventory::node_setup::FrontEndHost;
 use etcdha_manifest::frontend::hosts;
 use etcdha_manifest::frontend_job;
-use etcdha_model::{Frontend, Refusal, RefusalId};
+use etcdha_model::{Frontend, Refusal, RefusalId, file_text};
 use etcdha_steps::{Action, SetService, StopService};
 
 use crate::frontend_files::{CONFIG_DIR, CONFIG_FILE, HOSTS, NodeFile, UNIT, is_hosts_file};
@@ -26,7 +26,7 @@ pub(super) fn is_ours(path: &Path, bytes: &[u8]) -> bool {
         return true;
     }
     if path == config.join(CONFIG_FILE) {
-        return std::str::from_utf8(bytes).is_ok_and(Frontend::is_frontend_file);
+        return Frontend::is_frontend_file(&file_text(bytes));
     }
     frontend_job::is_ours(bytes)
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::node_setup::FrontEndHost;
-use etcdha_model::{ClusterSpec, Frontend, MemberSpec};
+use etcdha_model::{ClusterSpec, Frontend, MemberSpec, file_text};
 
 use super::InstallRequest;
 use crate::frontend_files::{CONFIG_DIR, CONFIG_FILE, is_template};
@@ -21,7 +21,7 @@ pub fn with_own_file(declared: &Frontend, node: &FrontEndHost) -> Frontend {
 /// Returns what the node's own file says, if it has a valid one.
 pub(super) fn own_file(node: &FrontEndHost) -> Option<Frontend> {
     let found = node.files.get(&Path::new(CONFIG_DIR).join(CONFIG_FILE))?;
-    let checked = Frontend::parse(std::str::from_utf8(&found.bytes).ok()?).ok()?;
+    let checked = Frontend::parse(&file_text(&found.bytes)).ok()?;
     Some(checked.frontend)
 }
 

@@ -6,7 +6,7 @@ use etcdha_inventory::node_setup::{BINARY_ON_HOST, FrontEndHost, HostProgram, Un
 use etcdha_manifest::frontend::hosts;
 use etcdha_model::request::FrontEndRequest;
 use etcdha_model::{
-    Frontend, Host, MemberSpec, Refusal, RefusalId, Role, file_bytes, without_drained,
+    Frontend, Host, MemberSpec, Refusal, RefusalId, Role, file_text, without_drained,
 };
 use etcdha_steps::{
     Action, FileExpectation, SetKernel, StartService, Step, WaitFrontend, WriteFile,
@@ -207,7 +207,7 @@ impl NodePlanner<'_> {
 
     fn write(&self, file: &NodeFile) -> Result<Option<Step>, Refusal> {
         let found = self.node.files.get(&file.path);
-        if found.is_some_and(|found| found.bytes == *file_bytes(&file.contents)) {
+        if found.is_some_and(|found| found.bytes == file.contents.as_bytes()) {
             return Ok(None);
         }
         let expect = match found {
@@ -251,7 +251,7 @@ impl NodePlanner<'_> {
         }
         let config = Path::new(CONFIG_DIR).join(CONFIG_FILE);
         let before = self.node.files.get(&config);
-        let before = before.and_then(|found| String::from_utf8(found.bytes.clone()).ok());
+        let before = before.map(|found| file_text(&found.bytes));
         let readable = before.filter(|text| Frontend::parse(text).is_ok());
         let after = frontend_files::node_frontend(&self.node_request());
         let after = without_drained(after, &kernel_facts.drains).render();

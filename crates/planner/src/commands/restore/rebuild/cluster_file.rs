@@ -9,8 +9,8 @@ use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin};
 use etcdha_inventory::Inventory;
 use etcdha_inventory::backup_files::OpenedFiles;
 use etcdha_model::{
-    ClusterSpec, MemberSpec, MemberState, NodeName, Refusal, Role, SshDestination, Topology,
-    decode_text, node_path,
+    ClusterSpec, FileText, MemberSpec, MemberState, NodeName, Refusal, Role, SshDestination,
+    Topology, file_text, node_path,
 };
 use etcdha_steps::{Action, FileExpectation, FileToPut, PutFiles, Step, Target, WriteFile};
 
@@ -81,12 +81,13 @@ impl ClusterFileContents {
             actions.push(Action::PutFiles(PutFiles::new(what, missing)));
         }
         let present = self.on_disk.as_deref();
-        if present.is_none_or(|bytes| decode_text(bytes).is_ok_and(|it| it != self.text)) {
+        if present.is_none_or(|bytes| file_text(bytes) != self.text) {
+            let source = present.or(backup.cluster_file()).unwrap_or_default();
             actions.push(Action::WriteFile(WriteFile {
                 what: format!("the cluster file {}", path.display()),
                 path: path.to_owned(),
                 mode: 0o644,
-                contents: self.text.clone(),
+                contents: FileText::from(source.to_vec()).edited(&self.text),
                 expect: present.map_or(FileExpectation::Absent, FileExpectation::of),
                 starts: None,
             }));
@@ -149,7 +150,7 @@ pub fn with_hosts(mut spec: ClusterSpec, hosts: &[NewHost]) -> Option<ClusterSpe
 
 /// Returns the cluster as it was declared when the backup was saved.
 pub(super) fn saved(backup: &OpenedFiles) -> Option<ClusterSpec> {
-    let text = decode_text(backup.cluster_file()?).ok()?;
+    let text = file_text(backup.cluster_file()?);
     Some(ClusterSpec::parse(&text).ok()?.spec)
 }
 

@@ -107,7 +107,7 @@ pub(super) fn reconnect(
                 what: format!("the new members into {program}.yaml"),
                 path: path.clone().into(),
                 mode: MANIFEST_MODE,
-                contents,
+                contents: text.edited(&contents),
                 expect: FileExpectation::of_text(text),
                 starts: None,
             })

@@ -12,7 +12,7 @@ use etcdha_host::stat;
 use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
 use etcdha_inventory::programs::{BACKUP_JOB, FRONT_END};
 use etcdha_manifest::kubeadm::component::flag_values;
-use etcdha_model::{Frontend, decode_text, file_text};
+use etcdha_model::{Frontend, file_text};
 use etcdha_planner::commands::schedule::{FOLLOWER, SERVICE, TIMER, follower_link, timer_link};
 use etcdha_planner::frontend_files::{CONFIG_DIR, config_path, unit_path};
 
@@ -123,9 +123,7 @@ impl Listing<'_> {
 
 /// A file that is cut within its list of servers may still be valid.
 fn of_front_end(bytes: &[u8], masters: usize) -> Option<Damage> {
-    let parsed = decode_text(bytes)
-        .ok()
-        .and_then(|text| Frontend::parse(&text).ok());
+    let parsed = Frontend::parse(&file_text(bytes)).ok();
     let Some(parsed) = parsed else {
         return Some(contents::unusable(bytes, "it is no valid front end file"));
     };

@@ -41,7 +41,7 @@ fn members_start_with_the_state_existing_and_without_a_rescue_flag() {
             }
             Action::WriteFile(file) => (
                 Bootstrap::of_service(&service(&file.contents)),
-                file.contents,
+                file.contents.to_string(),
             ),
             _ => continue,
         };

@@ -9,7 +9,7 @@ use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::host::Account;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, MemberId, MemberSpec, Refusal, RefusalId, file_bytes};
+use etcdha_model::{ClusterSpec, MemberId, MemberSpec, Refusal, RefusalId};
 use etcdha_pki::key_beside;
 use etcdha_steps::{Action, EnableUnit, PutFiles, RestartProgram, Starter, Step, WaitRestarted};
 
@@ -95,9 +95,9 @@ impl MemberRepair {
         for file in &self.start_files {
             let path = file.path.display().to_string();
             actions.push(if self.setup.unit.is_none() {
-                write_manifest(&path, file.text.clone())
+                write_manifest(&path, file.text.to_string())
             } else {
-                let file = to_put(&file.path, file.mode, &file_bytes(&file.text));
+                let file = to_put(&file.path, file.mode, file.text.as_bytes());
                 Action::PutFiles(PutFiles::new(path, vec![file]))
             });
         }
