@@ -16,6 +16,7 @@ use crate::host_files::HostFiles;
 use crate::pods::MasterPods;
 use crate::programs::NodeHealth;
 use crate::remains::Remains;
+use crate::tls_files::FlawedFile;
 use crate::{EtcdSetup, Fact, JobRun, MemberConfig, Schedule};
 
 /// What is known about the host of a node. If `access` rules the host out, nothing else is collected.
@@ -38,6 +39,9 @@ pub struct HostFacts {
     pub installed: Fact<InstalledMember>,
     #[serde(skip)]
     pub ports: Fact<PortSecurity>,
+    /// The certificates and revocation lists of its member that only some releases accept.
+    #[serde(skip)]
+    pub flawed_tls_files: Fact<Vec<FlawedFile>>,
     #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
     pub data: Fact<DataDirectory>,
     /// What its member's database says. It is absent if that is missing or damaged.
@@ -234,6 +238,7 @@ impl HostFacts {
             start_file: Fact::NotCollected,
             installed: Fact::NotCollected,
             ports: Fact::NotCollected,
+            flawed_tls_files: Fact::NotCollected,
             data: Fact::NotCollected,
             database: Fact::NotCollected,
             log_owner: Fact::NotCollected,

@@ -18,18 +18,14 @@ use crate::host_files::HostFiles;
 use crate::issuance::Issuance;
 use crate::joining::Joining;
 use crate::keys::{KeyFacts, RetiredCas};
-use crate::lost_address::LostAddress;
 use crate::matching::node_of_member;
-use crate::moving::Moving;
 use crate::node_setup::NodeSetup;
 use crate::nodes::NewCluster;
 use crate::nodes::{BareHosts, ClusterNodes, NodeChecks};
 use crate::programs::LintViolation;
 use crate::rebuilding::Rebuilding;
-use crate::repairing::Repairing;
 use crate::repointing::Repointing;
 use crate::restoring::Restoring;
-use crate::tls_files::FlawedFile;
 use crate::wiping::HostToWipe;
 use crate::{
     ApiserverRow, Certificates, Fact, HostFacts, JobRun, KubernetesView, LeaseRow, MemberConfig,
@@ -81,18 +77,11 @@ pub struct Inventory {
     pub runs: Fact<Runs>,
     /// The node on which the cluster file expects the key of etcd's CA.
     pub ca_host: Fact<NodeName>,
-    /// For each member's node, the files that only some releases accept.
-    #[serde(skip)]
-    pub flawed_tls_files: BTreeMap<NodeName, Fact<Vec<FlawedFile>>>,
     #[serde(skip)]
     pub joining: Fact<Joining>,
-    #[serde(skip)]
-    pub moving: Fact<Moving>,
     /// It is absent if no apiserver has to be repointed.
     #[serde(skip)]
     pub repointing: Fact<Repointing>,
-    #[serde(skip)]
-    pub lost_address: Fact<LostAddress>,
     #[serde(skip)]
     pub issuance: Fact<Issuance>,
     #[serde(skip)]
@@ -115,9 +104,6 @@ pub struct Inventory {
     /// The snapshot of a restore, and what it would replace.
     #[serde(skip)]
     pub restoring: Fact<Restoring>,
-    /// What the hosts can still supply, if some have lost files.
-    #[serde(skip)]
-    pub repairing: Fact<Repairing>,
     /// The hosts on which a lost cluster is rebuilt.
     #[serde(skip)]
     pub rebuilding: Fact<Rebuilding>,

@@ -7,7 +7,6 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::Context;
-use etcdha_inventory::lost_address::LostAddress;
 use etcdha_model::NodeName;
 use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_pki::CertificateAuthority;
@@ -158,14 +157,10 @@ fn update(
         let gone = address_gone::observe(&only_new, member, &access)
             .await
             .map_err(etcd::observe_error)?;
-        let lost = gone
-            .as_ref()
-            .and_then(|(inventory, _)| inventory.lost_address.known());
-        let needs_recovery = lost.is_some_and(LostAddress::needs_recovery);
+        let needs_recovery = gone.as_ref().is_some_and(|(lost, _)| lost.needs_recovery());
         let (plan, access, authority) = match gone {
-            Some((inventory, authority)) => (
-                plan_without_address(&only_new.planning(), &inventory)
-                    .map_err(CliError::refusal)?,
+            Some((lost, authority)) => (
+                plan_without_address(&only_new.planning(), &lost).map_err(CliError::refusal)?,
                 access,
                 authority,
             ),
@@ -238,6 +233,7 @@ async fn planned_move(
     let found = observe(request, member, access)
         .await
         .map_err(etcd::observe_error)?;
-    let plan = plan(&request.planning(), member, &found.inventory).map_err(CliError::refusal)?;
+    let plan = plan(&request.planning(), member, &found.inventory, &found.moving)
+        .map_err(CliError::refusal)?;
     Ok((plan, found.access, found.authority))
 }

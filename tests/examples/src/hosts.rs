@@ -97,9 +97,7 @@ pub fn inventory(spec: &ClusterSpec, view: ClusterView, manifest: &str) -> Inven
             Fact::Known((owner.info.id, view.cluster_id))
         });
         host.programs = Fact::Known(BTreeMap::new());
-        inventory
-            .flawed_tls_files
-            .insert(host.name.clone(), Fact::Known(Vec::new()));
+        host.flawed_tls_files = Fact::Known(Vec::new());
         host.front_end = Fact::Absent;
         host.drains = Fact::Known(Vec::new());
     }

@@ -18,7 +18,6 @@ pub fn only(inventory: &Inventory, parts: &[Part]) -> Inventory {
     keep(&mut left.kubernetes, wants(Part::Kubernetes));
     if !wants(Part::Releases) {
         left.etcd_details.cluster_versions.clear();
-        left.flawed_tls_files.clear();
     }
     for host in &mut left.hosts {
         keep(&mut host.setup, wants(Part::Setups));
@@ -29,6 +28,7 @@ pub fn only(inventory: &Inventory, parts: &[Part]) -> Inventory {
         keep(&mut host.log_owner, wants(Part::Databases));
         keep(&mut host.programs, wants(Part::Databases));
         keep(&mut host.next_start, wants(Part::NextStarts));
+        keep(&mut host.flawed_tls_files, wants(Part::Releases));
         keep(&mut host.health, wants(Part::Health));
         keep(&mut host.front_end, wants(Part::FrontEnds));
         keep(

@@ -217,7 +217,7 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
         thread::scope(|scope| join(scope.spawn(|| collector.kube_system(&inventory))));
     inventory.etcd_details.has_kubeadm_objects =
         thread::scope(|scope| join(scope.spawn(|| collector.has_kubeadm_objects(&inventory))));
-    inventory.flawed_tls_files = collector.flawed_tls_files(&inventory);
+    collector.add_flawed_tls_files(&mut inventory);
     inventory.signing_key = collector.signing_key(&inventory);
     tracing::debug!(?parts, elapsed = ?begin.elapsed(), "collected the inventory");
     Collection {

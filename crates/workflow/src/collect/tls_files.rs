@@ -1,29 +1,25 @@
 //! Reads the members' certificates and revocation lists, for a change of release.
 
-use std::collections::BTreeMap;
-
 use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
 use etcdha_inventory::tls_files::{FlawedFile, TlsFlaw, flags_in_use};
 use etcdha_inventory::{EtcdSetup, Fact, Inventory, Part};
-use etcdha_model::NodeName;
 
 use super::Collector;
 
 impl Collector<'_> {
-    pub(super) fn flawed_tls_files(
-        &self,
-        inventory: &Inventory,
-    ) -> BTreeMap<NodeName, Fact<Vec<FlawedFile>>> {
+    pub(super) fn add_flawed_tls_files(&self, inventory: &mut Inventory) {
         let Some(spec) = self.sources.spec.filter(|_| self.wants(Part::Releases)) else {
-            return BTreeMap::new();
+            return;
         };
         let hosts = spec.members.iter().zip(&inventory.hosts);
-        let members = hosts.filter_map(|(member, host)| Some((member, host.setup.known()?)));
-        let found = parallel_map(members, |(member, setup)| {
-            (member.name.clone(), flawed_files(&spec.node(member), setup))
+        let found = parallel_map(hosts, |(member, host)| match host.setup.known() {
+            Some(setup) => flawed_files(&spec.node(member), setup),
+            None => Fact::NotCollected,
         });
-        found.into_iter().collect()
+        for (host, files) in inventory.hosts.iter_mut().zip(found) {
+            host.flawed_tls_files = files;
+        }
     }
 }
 

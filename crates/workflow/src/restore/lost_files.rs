@@ -57,16 +57,16 @@ pub fn plan(
     file: &RebuildFile,
 ) -> Result<PlannedRepair, ObserveError> {
     let backup = repair.backup.as_deref();
-    inventory.repairing = Fact::Known(repairing::observe(&request.spec, &repair.losses, backup)?);
+    let facts = repairing::observe(&request.spec, &repair.losses, backup)?;
     let mut cluster_file = Vec::new();
     if let Some(backup) = backup.filter(|_| file.contents.is_from_backup()) {
         let named = file.contents.named_paths(&request.file, backup);
         inventory.operator.files = Fact::Known(examine(&operator_node(), &named)?);
         cluster_file = file.contents.steps(&request.file, backup, &inventory)?;
     }
-    let paths = paths_to_examine(&repair, &inventory)?;
+    let paths = paths_to_examine(&repair, &facts)?;
     repairing::examine(&request.spec, &mut inventory, &paths, &[])?;
-    let repair = Repair::new(repair, &inventory)?;
+    let repair = Repair::new(repair, &inventory, &facts)?;
     if let Some((holder, paths)) = &repair.ca_copy
         && let Some(holder) = request.spec.member(holder)
     {

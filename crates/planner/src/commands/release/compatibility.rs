@@ -6,7 +6,7 @@ use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::{ReleaseChange, changes_for_release};
 use etcdha_model::{EtcdVersion, NodeName, Refusal, RefusalId, advice};
 
-use crate::guards::known::{not_collected, require_present};
+use crate::guards::known::{require_host, require_present};
 use crate::request::{Query, Request};
 use crate::rolling::RollingCluster;
 
@@ -56,8 +56,7 @@ pub(super) fn check_tls_files(
             to,
         };
         let subject = format!("the form of the certificates and revocation lists of {name}");
-        let fact = inventory.flawed_tls_files.get(name);
-        let files = require_present(fact.ok_or_else(|| not_collected(&subject))?, &subject)?;
+        let files = require_present(&require_host(inventory, name)?.flawed_tls_files, subject)?;
         if let Some(file) = files.iter().find(|file| is_rejected(file.flaw, change)) {
             return Err(refusal(name, file, to));
         }
@@ -140,7 +139,7 @@ mod tests {
             member.status.as_mut().unwrap().version = from.to_owned();
         }
         let mut inventory = inventory(&spec_of(3), view, &format!("{POD}    - {flag}\n"));
-        inventory.flawed_tls_files.insert(name(2), files);
+        inventory.host_mut(&name(2)).unwrap().flawed_tls_files = files;
         let to: EtcdVersion = to.parse().unwrap();
         let request = Request::ChangeRelease(ReleaseRequest {
             is_downgrade: to < from.parse().unwrap(),

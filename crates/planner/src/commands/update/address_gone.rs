@@ -9,7 +9,6 @@
 
 use std::path::Path;
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::lost_address::{LostAddress, MARKER, Move, NodeFiles};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_manifest::another_attempt;
@@ -23,7 +22,6 @@ use etcdha_steps::{
 
 use super::COMMAND;
 use crate::Planning;
-use crate::guards::known::require_present;
 use crate::guards::releases::require_supported;
 use crate::request::{Request, UpdateRequest, WorkflowRequest};
 
@@ -33,8 +31,7 @@ const MARKER_MODE: u32 = 0o644;
 ///
 /// # Errors
 /// `address-in-use`, `unknown-member`, `member-is-learner`, `version-mismatch`, `update-by-hand`.
-pub fn plan(request: &Planning<UpdateRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
-    let observed = require_present(&inventory.lost_address, "the former address")?;
+pub fn plan(request: &Planning<UpdateRequest>, observed: &LostAddress) -> Result<Plan, Refusal> {
     let mut builder = Builder {
         request,
         observed,

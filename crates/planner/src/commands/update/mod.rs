@@ -20,14 +20,14 @@ use etcdha_steps::Plan;
 use super::repoint;
 use crate::Planning;
 use crate::guards::health::loopback_peer;
-use crate::guards::known::{require_cluster, require_present};
+use crate::guards::known::require_cluster;
 use crate::request::{RepointRequest, ServerSelection, UpdateRequest};
 use crate::rolling::Surroundings;
 
 /// The command's name in plans and receipts.
 pub const COMMAND: &str = "member update";
 
-/// The parts of the inventory that a move needs, besides `Inventory::moving` and `repointing`.
+/// The parts of the inventory that a move needs.
 pub const NEEDS: [Part; 7] = [
     Part::Etcd,
     Part::Setups,
@@ -59,6 +59,7 @@ pub fn plan(
     request: &Planning<UpdateRequest>,
     member: &MemberSpec,
     inventory: &Inventory,
+    moving: &Moving,
 ) -> Result<Plan, Refusal> {
     let (spec, view) = require_cluster(inventory)?;
     let repoint = request.with(RepointRequest::new(ServerSelection::of(spec.topology)));
@@ -66,7 +67,7 @@ pub fn plan(
         view: view.clone(),
         listed: listed(spec, member, view).cloned(),
         configs: inventory.configs_of_listed_members(),
-        moving: require_present(&inventory.moving, "the state of the member's host")?.clone(),
+        moving: moving.clone(),
         repointing: repoint::plan(&repoint, inventory),
         surroundings: Surroundings::of(inventory, request.wait_seconds)?,
     };

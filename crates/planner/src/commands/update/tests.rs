@@ -6,7 +6,6 @@ use etcdha_examples::view;
 use etcdha_inventory::issuance::Retained;
 use etcdha_inventory::lost_address::{LostAddress, Move};
 use etcdha_inventory::moving::MovedFiles;
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::{EtcdAddresses, readdress};
 use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{MemberId, MemberSpec};
@@ -266,11 +265,7 @@ fn a_lost_address_that_another_member_has_now_is_refused() {
         nodes: Vec::new(),
         unreachable: Vec::new(),
     };
-    let inventory = Inventory {
-        lost_address: Fact::Known(lost),
-        ..Inventory::default()
-    };
-    let refusal = address_gone::plan(&request, &inventory).unwrap_err();
+    let refusal = address_gone::plan(&request, &lost).unwrap_err();
     assert!(
         refusal.what.starts_with("m3 has 10.0.0.13 now"),
         "{refusal:?}"

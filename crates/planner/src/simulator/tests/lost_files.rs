@@ -252,7 +252,7 @@ impl World {
     }
 
     /// Returns what the collector would find, apart from the examined paths.
-    fn observe(&self) -> Inventory {
+    fn observe(&self) -> (Inventory, Repairing) {
         let mut seen = self.simulator.inventory.clone();
         let cluster = view(&[]).cluster_id;
         let ca_on = |holder: usize| {
@@ -309,12 +309,11 @@ impl World {
             };
             host.log_owner = Fact::Known(owner);
         }
-        seen.repairing = Fact::Known(facts);
-        seen
+        (seen, facts)
     }
 
     fn examine(&self, paths: &BTreeMap<NodeName, BTreeSet<PathBuf>>) -> Inventory {
-        let mut seen = self.observe();
+        let (mut seen, _) = self.observe();
         for host in &mut seen.hosts {
             let disk = host.files.known().zip(paths.get(&host.name));
             host.files = disk.map_or(Fact::NotCollected, |(disk, paths)| {
@@ -345,7 +344,7 @@ impl World {
 
     /// Runs the repair, and shows the world to `after_step` after each step. Returns their number.
     fn repair(&mut self, after_step: &dyn Fn(&Self)) -> Result<usize, Refusal> {
-        let seen = self.observe();
+        let (seen, facts) = self.observe();
         let scope = RepairScope {
             is_demanded: true,
             unfinished: self.unfinished.as_ref(),
@@ -358,9 +357,9 @@ impl World {
             saved_cluster: Some(view(&[]).cluster_id),
             wait_seconds: 60,
         };
-        let paths = paths_to_examine(&request, &seen)?;
+        let paths = paths_to_examine(&request, &facts)?;
         let seen = self.examine(&paths);
-        let repair = Repair::new(request, &seen)?;
+        let repair = Repair::new(request, &seen, &facts)?;
         let models = repair.kubeadm_models(&seen)?;
         let kubeadm = models
             .into_iter()

@@ -7,7 +7,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, service_file};
 use etcdha_host::{probe, systemd, tcp};
 use etcdha_inventory::lost_address::{LostAddress, MARKER, Move, NodeFiles};
-use etcdha_inventory::{EtcdSetup, Fact, Inventory, MANIFEST_DIR};
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::etcd::{ClusterError, Rejection};
 use etcdha_model::host::TcpProbeResult;
@@ -16,7 +16,6 @@ use etcdha_pki::CertificateAuthority;
 use etcdha_planner::commands::update::no_ca;
 use etcdha_planner::frontend_files::{CONFIG_DIR, CONFIG_FILE};
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
-use jiff::Timestamp;
 
 use super::certificates;
 use crate::certs::signer::{signer, trusted};
@@ -48,7 +47,7 @@ pub async fn observe(
     request: &MemberUpdateRequest,
     member: &MemberSpec,
     access: &ClusterAccess,
-) -> Result<Option<(Inventory, Option<CertificateAuthority>)>, ObserveError> {
+) -> Result<Option<(LostAddress, Option<CertificateAuthority>)>, ObserveError> {
     let spec = &request.spec;
     // While the old address may be there, the other workflow checks the host by both addresses.
     match (
@@ -106,12 +105,7 @@ pub async fn observe(
         }
         found.nodes.push(files);
     }
-    let mut inventory = Inventory::new(Some(spec.spec.clone()), Timestamp::now());
-    inventory.lost_address = Fact::Known(found);
-    Ok(Some((
-        inventory,
-        signer.ok().map(|signer| signer.authority),
-    )))
+    Ok(Some((found, signer.ok().map(|signer| signer.authority))))
 }
 
 async fn find_move(

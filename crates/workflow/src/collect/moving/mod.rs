@@ -31,6 +31,7 @@ use crate::{ObserveError, certs};
 #[derive(Debug)]
 pub struct UpdateObservation {
     pub inventory: Inventory,
+    pub moving: Moving,
     /// The CA, if its key can be used.
     pub authority: Option<CertificateAuthority>,
     /// Access to the cluster that works both before and after the move.
@@ -77,7 +78,7 @@ pub async fn observe(
     let mut endpoints = view.live_endpoints();
     endpoints.push(spec.client_url(member));
     endpoints.dedup();
-    inventory.moving = Fact::Known(Moving {
+    let moving = Moving {
         apiserver_certificate,
         restart,
         address_error,
@@ -88,11 +89,12 @@ pub async fn observe(
             .as_ref()
             .ok()
             .and_then(|signer| signer.fallback_node.clone()),
-    });
+    };
     let repointing = Box::pin(apiservers(request, member, kubeadm_address_moves, &live)).await?;
     inventory.repointing = repointing.map_or(Fact::Absent, Fact::Known);
     Ok(UpdateObservation {
         inventory,
+        moving,
         authority: signer.ok().map(|signer| signer.authority),
         access: access.with_endpoints(endpoints),
     })

@@ -35,7 +35,6 @@ pub use paths::paths_to_examine;
 use sources::Sources;
 
 use super::disk::Disk;
-use crate::guards::known::require_present;
 use crate::loss::data::ensure_last_used;
 use crate::loss::lost_files::{COMMAND, Losses, QUORUM_PAUSES};
 use crate::request::{Backup, SnapshotRequest, WorkflowRequest};
@@ -80,18 +79,17 @@ pub struct Repair {
     pub ca_copy: Option<(NodeName, [PathBuf; 2])>,
 }
 
-fn facts_of(inventory: &Inventory) -> Result<&Repairing, Refusal> {
-    require_present(&inventory.repairing, "what the hosts can supply")
-}
-
 impl Repair {
     /// Finds a source for every lost file.
     ///
     /// # Errors
     /// A file can't be had, or its source belongs to another cluster.
-    pub fn new(request: RepairRequest, inventory: &Inventory) -> Result<Self, Refusal> {
-        let facts = facts_of(inventory)?;
-        let external = ExternalRepair::new(&request, inventory)?;
+    pub fn new(
+        request: RepairRequest,
+        inventory: &Inventory,
+        facts: &Repairing,
+    ) -> Result<Self, Refusal> {
+        let external = ExternalRepair::new(&request, inventory, facts)?;
         // A member may only seem to be removed, because the named directory is outdated.
         for master in request
             .losses

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::saved_files::FilePurpose;
-use etcdha_inventory::Inventory;
 use etcdha_inventory::backup_files::ETCD_MANIFEST;
 use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir};
 use etcdha_inventory::repairing::Repairing;
@@ -14,7 +13,7 @@ use etcdha_pki::key_beside;
 use etcdha_steps::KUBEADM_LEAVES;
 
 use super::sources::Sources;
-use super::{RepairRequest, facts_of, masters};
+use super::{RepairRequest, masters};
 use crate::loss::lost_files::{KUBECONFIGS, Master};
 
 /// Returns the paths to examine on each host.
@@ -23,9 +22,8 @@ use crate::loss::lost_files::{KUBECONFIGS, Master};
 /// A manifest is lost, and nothing can take its place.
 pub fn paths_to_examine(
     request: &RepairRequest,
-    inventory: &Inventory,
+    facts: &Repairing,
 ) -> Result<BTreeMap<NodeName, BTreeSet<PathBuf>>, Refusal> {
-    let facts = facts_of(inventory)?;
     let sources = Sources::new(request, facts)?;
     let mut paths = BTreeMap::<_, BTreeSet<_>>::new();
     for master in request.losses.repaired() {

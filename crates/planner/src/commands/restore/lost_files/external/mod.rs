@@ -12,14 +12,14 @@ mod shared_files;
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::host_files::NamedMemberFiles;
-use etcdha_inventory::repairing::{CaFile, MemberWithData, NoStartFiles, StartFiles};
+use etcdha_inventory::repairing::{CaFile, MemberWithData, NoStartFiles, Repairing, StartFiles};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, NodeName, Refusal, RefusalId, some_of};
 use etcdha_steps::{Action, Step};
 use member::{MemberRepair, Process};
 use shared_files::FileSources;
 
-use super::{RepairRequest, facts_of, not_available};
+use super::{RepairRequest, not_available};
 use crate::commands::restore::disk::Disk;
 use crate::guards::known::not_collected;
 use crate::guards::next_start::ensure_restart_keeps_members;
@@ -53,9 +53,13 @@ struct Startable<'a> {
 
 impl ExternalRepair {
     /// Finds a source for every file that the members lack.
-    pub(super) fn new(request: &RepairRequest, inventory: &Inventory) -> Result<Self, Refusal> {
+    pub(super) fn new(
+        request: &RepairRequest,
+        inventory: &Inventory,
+        facts: &Repairing,
+    ) -> Result<Self, Refusal> {
         let mut repair = Self::default();
-        let found = repair.startable_members(request, inventory)?;
+        let found = repair.startable_members(request, facts)?;
         let clusters = found.iter().map(|it| (&it.host.member.name, it.cluster));
         ensure_one_cluster(clusters, "move the outdated data away")?;
         let membership = latest_membership(found.iter().filter_map(|it| it.facts.stored.as_ref()));
@@ -70,7 +74,7 @@ impl ExternalRepair {
                 continue;
             }
             let is_voter = voters.as_ref().is_none_or(|ids| ids.contains(&member.id.0));
-            let due = repair.repair_of(request, inventory, member, is_voter)?;
+            let due = repair.repair_of(request, inventory, facts, member, is_voter)?;
             if due.is_continued || !due.lost().is_empty() {
                 ensure_restart_keeps_members(name, &due.setup, &FlagChanges::new())?;
                 repair.staying += usize::from(is_voter && due.process == Process::Runs);
@@ -87,13 +91,13 @@ impl ExternalRepair {
     fn startable_members<'a>(
         &mut self,
         request: &'a RepairRequest,
-        inventory: &'a Inventory,
+        repairing: &'a Repairing,
     ) -> Result<Vec<Startable<'a>>, Refusal> {
         let spec = &request.spec;
         let mut found = Vec::new();
         for host in request.losses.members.iter().filter(|it| it.has_data) {
             let name = &host.member.name;
-            let facts = facts_of(inventory)?.members.get(name);
+            let facts = repairing.members.get(name);
             let facts = facts.ok_or_else(|| not_collected(format_args!("the member on {name}")))?;
             let start = facts
                 .start
@@ -131,13 +135,14 @@ impl ExternalRepair {
         &self,
         request: &RepairRequest,
         inventory: &Inventory,
+        facts: &Repairing,
         found: &Startable<'_>,
         is_voter: bool,
     ) -> Result<MemberRepair, Refusal> {
         let Startable { host, start, .. } = found;
         let sources = FileSources {
             inventory,
-            facts: facts_of(inventory)?,
+            facts,
             member: &host.member.name,
             backup: request.backup.as_deref(),
         };
