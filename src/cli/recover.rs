@@ -467,13 +467,8 @@ impl Recovery<'_> {
             kubeconfig: self.args.kubernetes.kubeconfig.clone(),
             backup_dir: self.session.run.backups(),
         };
-        let mut restore = ClusterRestore::plan(
-            request,
-            self.inventory.clone(),
-            true,
-            &self.args.etcd,
-            self.output,
-        )?;
+        let mut restore =
+            ClusterRestore::plan(request, &self.inventory, true, &self.args.etcd, self.output)?;
         // The snapshot may be that of an earlier run, so that the disks were not examined.
         let dropped = &restore.planned.dropped_v2_keys;
         self.check_v2_keys(dropped)?;

@@ -23,9 +23,7 @@ use crate::node_setup::NodeSetup;
 use crate::nodes::NewCluster;
 use crate::nodes::{BareHosts, ClusterNodes, NodeChecks};
 use crate::programs::LintViolation;
-use crate::rebuilding::Rebuilding;
 use crate::repointing::Repointing;
-use crate::restoring::Restoring;
 use crate::wiping::HostToWipe;
 use crate::{
     ApiserverRow, Certificates, Fact, HostFacts, JobRun, KubernetesView, LeaseRow, MemberConfig,
@@ -101,12 +99,6 @@ pub struct Inventory {
     pub new_cluster: Fact<NewCluster>,
     #[serde(skip)]
     pub node_setup: NodeSetup,
-    /// The snapshot of a restore, and what it would replace.
-    #[serde(skip)]
-    pub restoring: Fact<Restoring>,
-    /// The hosts on which a lost cluster is rebuilt.
-    #[serde(skip)]
-    pub rebuilding: Fact<Rebuilding>,
     /// The hosts that `reset` takes back to bare.
     #[serde(skip)]
     pub wiping: BTreeMap<NodeName, HostToWipe>,

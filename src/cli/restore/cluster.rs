@@ -5,8 +5,8 @@ use std::time::Duration;
 use etcdha_backup::source::Source;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::Context;
+use etcdha_inventory::Inventory;
 use etcdha_inventory::restoring::Restoring;
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
 use etcdha_planner::commands::restore::choice::ensure_same_moment;
 use etcdha_planner::commands::restore::cluster::{
@@ -48,7 +48,8 @@ pub(super) fn replace_data(
     let is_newest = backups.is_directory && args.common.source.moment.is_empty();
     let request = request(args, spec, source, is_newest)?;
     let may_raise_bump = args.common.bump_revision.is_none();
-    let mut restore = ClusterRestore::plan(request, inventory, may_raise_bump, &args.etcd, output)?;
+    let mut restore =
+        ClusterRestore::plan(request, &inventory, may_raise_bump, &args.etcd, output)?;
     restore.planned.plan.notes.extend(warning);
     restore.moment = moment::document(source);
     restore.apply(args.common.change, session, output)
@@ -98,7 +99,7 @@ impl ClusterRestore {
     /// begin beyond those of an earlier restore.
     pub(in crate::cli) fn plan(
         mut request: ClusterRestoreRequest,
-        mut inventory: Inventory,
+        inventory: &Inventory,
         may_raise_bump: bool,
         etcd: &EtcdArgs,
         output: &Output,
@@ -127,8 +128,7 @@ impl ClusterRestore {
                 observe_snapshot(&request, watch)
             })?;
         }
-        inventory.restoring = Fact::Known(observed);
-        let planned = planner::plan(&request, &inventory).map_err(refused)?;
+        let planned = planner::plan(&request, inventory, &observed).map_err(refused)?;
         // Use the members' own URLs, whatever endpoints were given: each member is verified.
         let members = planned.cluster.members.iter();
         access.endpoints = members.map(|member| member.client_url.clone()).collect();

@@ -3,6 +3,9 @@
 //! Commands with several phases use it to plan a later phase before the first one has run. Tests use
 //! it to interrupt a command after every step. Every step is listed by name, so that a new one
 //! does not compile until somebody has decided what it changes.
+//!
+//! Facts that belong to one command are not in the inventory. They implement [`CommandFacts`], and
+//! follow the same steps beside it.
 
 mod certificates;
 mod components;
@@ -35,10 +38,22 @@ pub use earlier::{changes_members, promoted, retired, serving_endpoints};
 /// What a member or an apiserver answers between the start of its process and the end of its wait.
 const STARTING: &str = "it is starting";
 
-/// An inventory that follows a plan.
+/// Facts that a command collects for itself, and that its steps change.
+pub trait CommandFacts {
+    /// Gives them the effect of a step that succeeds. The inventory has its own part of that effect
+    /// already, and gets what only these facts can tell.
+    fn follow(&mut self, step: &Step, inventory: &mut Inventory);
+}
+
+impl CommandFacts for () {
+    fn follow(&mut self, _: &Step, _: &mut Inventory) {}
+}
+
+/// An inventory that follows a plan, with the facts of the plan's command if that has any.
 #[derive(Clone, Debug)]
-pub struct Simulator {
+pub struct Simulator<F = ()> {
     pub inventory: Inventory,
+    pub facts: F,
     starting: Vec<Starting>,
 }
 
@@ -54,20 +69,32 @@ struct Starting {
 
 impl Simulator {
     pub fn new(inventory: Inventory) -> Self {
+        Self::with(inventory, ())
+    }
+}
+
+impl<F: CommandFacts> Simulator<F> {
+    pub fn with(inventory: Inventory, facts: F) -> Self {
         Self {
             inventory,
+            facts,
             starting: Vec::new(),
         }
     }
 
-    /// Gives the inventory the effect of a step that succeeds.
+    /// Gives the inventory and the command's facts the effect of a step that succeeds.
+    pub fn apply(&mut self, step: &Step) {
+        self.change_inventory(step);
+        self.facts.follow(step, &mut self.inventory);
+    }
+
     #[expect(
         clippy::match_same_arms,
         clippy::too_many_lines,
         reason = "it lists every step"
     )]
-    pub fn apply(&mut self, step: &Step) {
-        let node: Option<NodeName> = step.on.node().and_then(|name| name.parse().ok());
+    fn change_inventory(&mut self, step: &Step) {
+        let node = node_of(step);
         let (on, inventory) = (node.as_ref(), &mut self.inventory);
         if let Some(host) = on.and_then(|name| inventory.wiping.get_mut(name)) {
             wiping::apply(host, &step.action);
@@ -98,7 +125,6 @@ impl Simulator {
             }
             Action::RestartProgram(restart) => {
                 certificates::restart_program(inventory, on, &restart.program);
-                restoring::restart_program(inventory, on, &restart.program);
             }
             Action::WriteFile(file) if step.on == Target::Operator => {
                 files::write_cluster_file(inventory, file);
@@ -110,7 +136,6 @@ impl Simulator {
                 }
                 joining::write(inventory, on, file);
                 disks::write(inventory, &step.on, &file.path, file.contents.as_bytes());
-                rebuilding::write(inventory, on, file);
                 nodes::finish_election(inventory, step);
             }
             Action::PutFiles(put) => disks::put(inventory, &step.on, put),
@@ -158,11 +183,8 @@ impl Simulator {
             Action::WaitRestarted(_)
             | Action::WaitPublished(_)
             | Action::WaitTls(_)
+            | Action::WaitApiserver(_)
             | Action::VerifyMembers(_) => self.settle(),
-            Action::WaitApiserver(_) => {
-                restoring::wait_for_apiserver(inventory, on);
-                self.settle();
-            }
             Action::RepointApiserver(repoint) => joining::repoint(inventory, on, repoint),
             Action::SetDrained(drain) => {
                 nodes::set_drained(inventory, on, drain);
@@ -205,31 +227,25 @@ impl Simulator {
                 nodes::join(inventory, on, false);
                 joining::start_apiserver(inventory, on);
             }
-            Action::MarkMaster(mark) => {
-                nodes::mark_master(inventory, on);
-                rebuilding::mark_master(inventory, &mark.node);
-            }
+            Action::MarkMaster(_) => nodes::mark_master(inventory, on),
             Action::KubeadmReset(_) => nodes::reset(inventory, on),
             Action::DeleteNode(delete) => {
                 nodes::set_saved_labels(inventory, &delete.name, delete.saves_labels);
                 nodes::delete(inventory, &delete.name);
-                rebuilding::delete_node(inventory, &delete.name);
             }
             Action::RestoreLabels(restore) => {
                 nodes::set_saved_labels(inventory, &restore.name, false);
             }
             Action::DeleteTokens(_) => nodes::delete_tokens(inventory),
-            Action::StageData(stage) => restoring::stage(inventory, on, stage),
-            Action::StopPod(stop) => restoring::stop_pod(inventory, on, &stop.path),
-            Action::StartPod(start) => restoring::start_pod(inventory, on, start),
-            Action::SetService(set) => {
-                restoring::set_running(inventory, on, set.runs);
-                rebuilding::set_running(inventory, on, set.runs);
-            }
-            Action::StopService(_) => restoring::set_running(inventory, on, false),
-            Action::StartService(_) => restoring::set_running(inventory, on, true),
-            Action::SwapData(swap) => restoring::swap(inventory, on, swap),
-            Action::ProveRestored(verify) => restoring::mark(inventory, &verify.cluster),
+            Action::SetService(set) => rebuilding::set_running(inventory, on, set.runs),
+            // These change only the facts of a restore.
+            Action::StageData(_)
+            | Action::StopPod(_)
+            | Action::StartPod(_)
+            | Action::StopService(_)
+            | Action::StartService(_)
+            | Action::SwapData(_)
+            | Action::ProveRestored(_) => {}
             // These matter only on a host that is being reset.
             Action::RemoveDir(_)
             | Action::CleanFrontend(_)
@@ -349,6 +365,11 @@ impl Simulator {
             drains.extend(drain.is_drained.then_some(drain.server));
         }
     }
+}
+
+/// Returns the node on which a step runs.
+fn node_of(step: &Step) -> Option<NodeName> {
+    step.on.node()?.parse().ok()
 }
 
 /// Returns the member list as it will be after these steps.

@@ -2,40 +2,53 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::EtcdHost;
-use etcdha_inventory::rebuilding::RestoredNodes;
+use etcdha_inventory::rebuilding::Rebuilding;
 use etcdha_inventory::remains::{
     Installation, MemberData, RebuildMarker, Remains, StartFiles, marker_location,
 };
 use etcdha_inventory::restoring::Occupancy;
 use etcdha_model::{ClusterId, MemberId, NodeName};
-use etcdha_steps::{KubeadmInit, RestoreDataDir, WriteFile};
+use etcdha_steps::{Action, KubeadmInit, RestoreDataDir, Step, WriteFile};
+
+use super::{CommandFacts, node_of};
+
+impl CommandFacts for Rebuilding {
+    fn follow(&mut self, step: &Step, inventory: &mut Inventory) {
+        let node = node_of(step);
+        let on = node.as_ref();
+        match &step.action {
+            Action::WriteFile(file) => write(inventory, self, on, file),
+            Action::RestoreDataDir(restore) => occupy_data_dir(self, on, restore),
+            Action::MarkMaster(mark) => mark_master(self, &mark.node),
+            Action::DeleteNode(delete) => delete_node(self, &delete.name),
+            _ => {}
+        }
+    }
+}
 
 fn remains<'a>(inventory: &'a mut Inventory, on: Option<&NodeName>) -> Option<&'a mut Remains> {
     inventory.host_mut(on?)?.remains.known_mut()
 }
 
-fn external<'a>(inventory: &'a mut Inventory, on: Option<&NodeName>) -> Option<&'a mut EtcdHost> {
-    let mut hosts = inventory.rebuilding.known_mut()?.external.iter_mut();
+fn external<'a>(facts: &'a mut Rebuilding, on: Option<&NodeName>) -> Option<&'a mut EtcdHost> {
+    let mut hosts = facts.external.iter_mut();
     hosts.find(|host| Some(&host.member.name) == on)
 }
 
-fn nodes(inventory: &mut Inventory) -> Option<&mut RestoredNodes> {
-    inventory.rebuilding.known_mut()?.nodes.as_mut()
-}
-
-pub(super) fn write(inventory: &mut Inventory, on: Option<&NodeName>, file: &WriteFile) {
-    let Some(spec) = inventory
-        .declared
-        .as_ref()
-        .filter(|_| inventory.rebuilding.known().is_some())
-    else {
+fn write(
+    inventory: &mut Inventory,
+    facts: &mut Rebuilding,
+    on: Option<&NodeName>,
+    file: &WriteFile,
+) {
+    let Some(spec) = &inventory.declared else {
         return;
     };
     let is_marker = marker_location(spec).is_some_and(|(_, path)| path == file.path);
     let is_unit = file.path == spec.etcd.service.unit;
     let is_environment = file.path == spec.etcd.service.environment_file;
     let contents = file.contents.as_bytes();
-    if let Some(host) = external(inventory, on) {
+    if let Some(host) = external(facts, on) {
         if is_unit {
             host.unit = Some(contents.to_vec());
         } else if is_environment {
@@ -56,33 +69,38 @@ pub(super) fn write(inventory: &mut Inventory, on: Option<&NodeName>, file: &Wri
     }
 }
 
+/// Returns the member and the cluster that restored data belongs to.
+fn owner_of(restore: &RestoreDataDir) -> Option<(MemberId, ClusterId)> {
+    let founding = restore.founding().ok()?;
+    let id = founding
+        .member(&restore.member)
+        .map_or(0, |member| member.id);
+    Some((MemberId(id), ClusterId(founding.cluster_id())))
+}
+
 pub(super) fn restore_data(
     inventory: &mut Inventory,
     on: Option<&NodeName>,
     restore: &RestoreDataDir,
 ) {
-    let Ok(founding) = restore.founding() else {
+    let Some(owner) = owner_of(restore) else {
         return;
     };
-    let cluster = ClusterId(founding.cluster_id());
-    let id = MemberId(
-        founding
-            .member(&restore.member)
-            .map_or(0, |member| member.id),
-    );
     if let Some(member) = remains(inventory, on).and_then(|remains| remains.member.as_mut()) {
         member.data = MemberData::Intact;
-        member.owner = Some((id, cluster));
+        member.owner = Some(owner);
     }
-    if let Some(host) = external(inventory, on) {
+}
+
+fn occupy_data_dir(facts: &mut Rebuilding, on: Option<&NodeName>, restore: &RestoreDataDir) {
+    let Some((id, cluster)) = owner_of(restore) else {
+        return;
+    };
+    if let Some(host) = external(facts, on) {
         host.has_data = true;
         host.has_member = true;
     }
-    let facts = inventory.rebuilding.known_mut();
-    if let Some(member) = facts
-        .zip(on)
-        .and_then(|(facts, name)| facts.members.get_mut(name))
-    {
+    if let Some(member) = on.and_then(|name| facts.members.get_mut(name)) {
         member.cluster = Some(cluster);
         member.target.data_dir.occupancy = Occupancy::Member(id);
     }
@@ -108,17 +126,14 @@ pub(super) fn init(inventory: &mut Inventory, on: Option<&NodeName>, init: &Kube
     }
 }
 
-pub(super) fn mark_master(inventory: &mut Inventory, name: &str) {
-    for node in nodes(inventory)
-        .into_iter()
-        .flat_map(|nodes| &mut nodes.listed)
-    {
+fn mark_master(facts: &mut Rebuilding, name: &str) {
+    for node in facts.nodes.iter_mut().flat_map(|nodes| &mut nodes.listed) {
         node.is_control_plane |= node.name == name;
     }
 }
 
-pub(super) fn delete_node(inventory: &mut Inventory, name: &str) {
-    if let Some(nodes) = nodes(inventory) {
+fn delete_node(facts: &mut Rebuilding, name: &str) {
+    if let Some(nodes) = &mut facts.nodes {
         nodes.listed.retain(|node| node.name != name);
     }
 }

@@ -7,40 +7,58 @@ use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::restoring::{ObservedApiserver, ObservedMember, Restoring, RunningMember};
 use etcdha_inventory::supervisor::{EtcdPod, FoundEtcd, MemberSupervisor};
 use etcdha_model::{NodeName, Revision};
-use etcdha_steps::{DataSwap, RestoreMark, RestoredCluster, StageData, StartPod};
+use etcdha_steps::{Action, DataSwap, RestoreMark, RestoredCluster, StageData, StartPod, Step};
+use jiff::Timestamp;
 
-use super::STARTING;
+use super::{CommandFacts, STARTING, node_of};
 
-fn member<'a>(
-    inventory: &'a mut Inventory,
-    on: Option<&NodeName>,
-) -> Option<&'a mut ObservedMember> {
-    let mut members = inventory.restoring.known_mut()?.members.iter_mut();
+impl CommandFacts for Restoring {
+    fn follow(&mut self, step: &Step, inventory: &mut Inventory) {
+        let node = node_of(step);
+        let on = node.as_ref();
+        match &step.action {
+            Action::StageData(data) => stage(self, on, data),
+            Action::SwapData(data) => swap(self, on, data),
+            Action::StopPod(stop) => stop_pod(self, on, &stop.path),
+            Action::StartPod(start) => start_pod(self, on, start),
+            Action::SetService(set) => set_running(self, on, set.runs),
+            Action::StopService(_) => set_running(self, on, false),
+            Action::StartService(_) => set_running(self, on, true),
+            Action::ProveRestored(proof) => mark(self, &proof.cluster, inventory.collected_at),
+            Action::WaitApiserver(_) => wait_for_apiserver(self, on),
+            Action::RestartProgram(restart) => restart_program(self, on, &restart.program),
+            _ => {}
+        }
+    }
+}
+
+fn member<'a>(facts: &'a mut Restoring, on: Option<&NodeName>) -> Option<&'a mut ObservedMember> {
+    let mut members = facts.members.iter_mut();
     members.find(|member| Some(&member.name) == on)
 }
 
 fn apiserver<'a>(
-    inventory: &'a mut Inventory,
+    facts: &'a mut Restoring,
     on: Option<&NodeName>,
 ) -> Option<&'a mut ObservedApiserver> {
-    let mut apiservers = inventory.restoring.known_mut()?.apiservers.iter_mut();
+    let mut apiservers = facts.apiservers.iter_mut();
     apiservers.find(|apiserver| Some(&apiserver.name) == on)
 }
 
 fn etcd_pod<'a>(
-    inventory: &'a mut Inventory,
+    facts: &'a mut Restoring,
     on: Option<&NodeName>,
     path: &Path,
 ) -> Option<&'a mut EtcdPod> {
-    match &mut member(inventory, on)?.supervisor {
+    match &mut member(facts, on)?.supervisor {
         Some(MemberSupervisor::Pod(FoundEtcd::One(pod))) if pod.path == path => Some(pod),
         _ => None,
     }
 }
 
-pub(super) fn stage(inventory: &mut Inventory, on: Option<&NodeName>, stage: &StageData) {
+fn stage(facts: &mut Restoring, on: Option<&NodeName>, stage: &StageData) {
     let new = &stage.swap.data_dir.new;
-    if let Some(data) = member(inventory, on).and_then(|it| it.data.as_mut())
+    if let Some(data) = member(facts, on).and_then(|it| it.data.as_mut())
         && data.identity != Some((stage.swap.member_id, stage.swap.cluster_id))
         && !data.staged_dirs.contains(new)
     {
@@ -48,8 +66,8 @@ pub(super) fn stage(inventory: &mut Inventory, on: Option<&NodeName>, stage: &St
     }
 }
 
-pub(super) fn swap(inventory: &mut Inventory, on: Option<&NodeName>, swap: &DataSwap) {
-    let Some(data) = member(inventory, on).and_then(|it| it.data.as_mut()) else {
+fn swap(facts: &mut Restoring, on: Option<&NodeName>, swap: &DataSwap) {
+    let Some(data) = member(facts, on).and_then(|it| it.data.as_mut()) else {
         return;
     };
     let Some(staged) = data
@@ -67,21 +85,21 @@ pub(super) fn swap(inventory: &mut Inventory, on: Option<&NodeName>, swap: &Data
     data.v2_keys.clear();
 }
 
-pub(super) fn stop_pod(inventory: &mut Inventory, on: Option<&NodeName>, path: &Path) {
-    if let Some(pod) = etcd_pod(inventory, on, path) {
+fn stop_pod(facts: &mut Restoring, on: Option<&NodeName>, path: &Path) {
+    if let Some(pod) = etcd_pod(facts, on, path) {
         pod.is_set_aside = true;
-        set_running(inventory, on, false);
-    } else if let Some(apiserver) = apiserver(inventory, on) {
+        set_running(facts, on, false);
+    } else if let Some(apiserver) = apiserver(facts, on) {
         (apiserver.is_set_aside, apiserver.ready) = (true, Err("it is stopped".to_owned()));
     }
 }
 
-pub(super) fn start_pod(inventory: &mut Inventory, on: Option<&NodeName>, start: &StartPod) {
-    if let Some(pod) = etcd_pod(inventory, on, &start.path) {
+fn start_pod(facts: &mut Restoring, on: Option<&NodeName>, start: &StartPod) {
+    if let Some(pod) = etcd_pod(facts, on, &start.path) {
         pod.is_set_aside = false;
         pod.text.clone_from(&start.contents);
-        set_running(inventory, on, true);
-    } else if let Some(apiserver) = apiserver(inventory, on) {
+        set_running(facts, on, true);
+    } else if let Some(apiserver) = apiserver(facts, on) {
         (apiserver.is_set_aside, apiserver.ready) = (false, Err(STARTING.to_owned()));
         if let FoundManifest::One(manifest) = &mut apiserver.manifest {
             manifest.text.clone_from(&start.contents);
@@ -90,9 +108,9 @@ pub(super) fn start_pod(inventory: &mut Inventory, on: Option<&NodeName>, start:
 }
 
 /// Starts or stops a member. Only one that has been restored is ever started.
-pub(super) fn set_running(inventory: &mut Inventory, on: Option<&NodeName>, runs: bool) {
-    let identity = member(inventory, on).and_then(|it| it.data.as_ref()?.identity);
-    let Some((facts, name)) = inventory.restoring.known_mut().zip(on) else {
+fn set_running(facts: &mut Restoring, on: Option<&NodeName>, runs: bool) {
+    let identity = member(facts, on).and_then(|it| it.data.as_ref()?.identity);
+    let Some(name) = on else {
         return;
     };
     facts.running.retain(|member| member.name != *name);
@@ -118,10 +136,9 @@ fn elect(facts: &mut Restoring) {
     }
 }
 
-pub(super) fn mark(inventory: &mut Inventory, cluster: &RestoredCluster) {
-    let proven_at = inventory.collected_at;
+fn mark(facts: &mut Restoring, cluster: &RestoredCluster, proven_at: Timestamp) {
     for restored in &cluster.members {
-        if let Some(member) = member(inventory, Some(&restored.on)) {
+        if let Some(member) = member(facts, Some(&restored.on)) {
             member.mark = Some(RestoreMark {
                 cluster_id: cluster.cluster_id,
                 snapshot_sha256: cluster.snapshot_sha256.clone(),
@@ -134,20 +151,15 @@ pub(super) fn mark(inventory: &mut Inventory, cluster: &RestoredCluster) {
     }
 }
 
-pub(super) fn wait_for_apiserver(inventory: &mut Inventory, on: Option<&NodeName>) {
-    if let Some(apiserver) = apiserver(inventory, on).filter(|it| !it.is_set_aside) {
+fn wait_for_apiserver(facts: &mut Restoring, on: Option<&NodeName>) {
+    if let Some(apiserver) = apiserver(facts, on).filter(|it| !it.is_set_aside) {
         apiserver.ready = Ok(());
     }
 }
 
 /// A kubelet registers its Node when it starts.
-pub(super) fn restart_program(inventory: &mut Inventory, on: Option<&NodeName>, program: &str) {
-    for kubelet in inventory
-        .restoring
-        .known_mut()
-        .into_iter()
-        .flat_map(|it| &mut it.kubelets)
-    {
+fn restart_program(facts: &mut Restoring, on: Option<&NodeName>, program: &str) {
+    for kubelet in &mut facts.kubelets {
         kubelet.has_node_now |= program == "kubelet" && Some(&kubelet.name) == on;
     }
 }

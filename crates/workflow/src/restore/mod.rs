@@ -184,7 +184,7 @@ impl RebuildRun {
         let mut plan = Plan::default();
         let mut phases = Vec::new();
         for phase in self.rebuild.phases() {
-            let planned = self.plan(phase, &self.inventory)?;
+            let planned = self.plan(phase, &self.inventory, &self.facts)?;
             plan.append_phase(planned.plan.clone());
             phases.push((phase, planned));
         }
@@ -192,7 +192,7 @@ impl RebuildRun {
         if let Some(bare) = &self.bare {
             plan.append_phase(outline(&self.apply, bare)?);
         }
-        self.rebuild.describe(&mut plan, &self.inventory)?;
+        self.rebuild.describe(&mut plan, &self.facts);
         if has_only_backups_left(&self.apply.spec) {
             let note = "The members then get the declared backup jobs.";
             plan.differences.push(note.to_owned());

@@ -10,10 +10,10 @@ use etcdha_clients::etcd::connect_all;
 use etcdha_engine::Poll;
 use etcdha_host::files::FileError;
 use etcdha_host::{HostPath, interrupt, parallel_map};
+use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::JobHost;
 use etcdha_inventory::rebuilding::{KeptData, Rebuilding};
 use etcdha_inventory::restoring::ObservedSnapshot;
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_planner::commands::apply::create::check_etcd;
 use etcdha_planner::commands::apply::etcd_only::ensure_declared_release;
@@ -61,8 +61,7 @@ impl RebuildRun {
         read_kept_masters(&apply, &request, &mut facts).await?;
         let mut inventory = apply.empty_inventory();
         rebuilding::files(spec, &mut inventory, &request.paths_to_examine(&facts))?;
-        inventory.rebuilding = Fact::Known(facts.clone());
-        check_backup(&request, &inventory)?;
+        check_backup(&request, &inventory, &facts)?;
 
         read_etcd_hosts(&apply, &request, &mut facts)?;
         if !request.lost.has_master {
@@ -85,9 +84,8 @@ impl RebuildRun {
         } else if request.lost.marker.is_none() {
             facts.kept_data = read_kept_data(&apply, &request).await?;
         }
-        inventory.rebuilding = Fact::Known(facts.clone());
         Ok(Self {
-            rebuild: Rebuild::new(request, &inventory)?,
+            rebuild: Rebuild::new(request, &inventory, &facts)?,
             apply,
             snapshot,
             bare,
@@ -96,8 +94,11 @@ impl RebuildRun {
         })
     }
 
-    /// Returns the inventory with the facts of this phase as they are now.
-    pub(super) async fn observe_again(&self, phase: Phase) -> Result<Inventory, ObserveError> {
+    /// Returns the inventory and the facts, with those of this phase as they are now.
+    pub(super) async fn observe_again(
+        &self,
+        phase: Phase,
+    ) -> Result<(Inventory, Rebuilding), ObserveError> {
         let Self { apply, rebuild, .. } = self;
         let spec = &apply.spec;
         let request = &rebuild.request;
@@ -137,9 +138,8 @@ impl RebuildRun {
         ) {
             rebuilding::files(spec, &mut inventory, &request.paths_to_examine(&facts))?;
         }
-        inventory.rebuilding = Fact::Known(facts);
         inventory.collected_at = Timestamp::now();
-        Ok(inventory)
+        Ok((inventory, facts))
     }
 }
 

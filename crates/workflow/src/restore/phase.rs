@@ -2,6 +2,7 @@
 //! steps need to run.
 
 use etcdha_engine::Context;
+use etcdha_inventory::rebuilding::Rebuilding;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_planner::commands::apply::creation;
 use etcdha_planner::commands::apply::external_etcd::Part;
@@ -30,8 +31,8 @@ impl phases::Phase for Phase {
             planned.context.authority = authority;
             return Ok(planned);
         }
-        let inventory = Box::pin(run.observe_again(*self)).await?;
-        let mut planned = run.plan(*self, &inventory)?;
+        let (inventory, facts) = Box::pin(run.observe_again(*self)).await?;
+        let mut planned = run.plan(*self, &inventory, &facts)?;
         if *self == Self::Etcd(Part::Verify) && !planned.plan.is_empty() {
             planned.context.access = Some(run.apply.etcd()?);
         }
@@ -53,15 +54,16 @@ impl RebuildRun {
         &self,
         phase: Phase,
         inventory: &Inventory,
+        facts: &Rebuilding,
     ) -> Result<PlannedPhase<()>, ObserveError> {
         let plan = match self.of_creation(phase)? {
             Some(mut shared) => {
                 shared
                     .steps
-                    .extend(self.rebuild.plan(phase, inventory)?.steps);
+                    .extend(self.rebuild.plan(phase, inventory, facts)?.steps);
                 shared
             }
-            None => self.rebuild.plan(phase, inventory)?,
+            None => self.rebuild.plan(phase, inventory, facts)?,
         };
         Ok(self.with_context(phase, plan))
     }

@@ -69,7 +69,7 @@ enum Hazard {
 struct World {
     case: Case,
     hazard: Hazard,
-    simulator: Simulator,
+    simulator: Simulator<Rebuilding>,
     /// The masters whose apiservers have restarted since etcd got its data.
     reconnected: BTreeSet<String>,
 }
@@ -239,11 +239,10 @@ impl World {
                 keys: 300,
             },
         });
-        start.rebuilding = Fact::Known(facts);
         Self {
             case,
             hazard,
-            simulator: Simulator::new(start),
+            simulator: Simulator::with(start, facts),
             reconnected: BTreeSet::new(),
         }
     }
@@ -253,7 +252,7 @@ impl World {
     }
 
     fn facts(&self) -> &Rebuilding {
-        self.simulator.inventory.rebuilding.known().unwrap()
+        &self.simulator.facts
     }
 
     fn member(&self, member: &MemberSpec) -> &MemberRemains {
@@ -341,16 +340,16 @@ impl World {
         }
         let request = self.request(lost)?;
         let seen = self.examine(&request);
-        check_backup(&request, &seen)?;
-        let rebuild = Rebuild::new(request, &seen)?;
+        check_backup(&request, &seen, self.facts())?;
+        let rebuild = Rebuild::new(request, &seen, self.facts())?;
         for phase in rebuild.phases() {
-            rebuild.plan(phase, &seen)?;
+            rebuild.plan(phase, &seen, self.facts())?;
         }
         let mut count = 0;
         // From here on, a refusal would leave the hosts half rebuilt.
         for phase in rebuild.phases() {
             for step in &rebuild
-                .plan(phase, &self.examine(&rebuild.request))
+                .plan(phase, &self.examine(&rebuild.request), self.facts())
                 .unwrap()
                 .steps
             {

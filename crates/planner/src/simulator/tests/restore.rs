@@ -38,10 +38,6 @@ enum Command {
     Recover,
 }
 
-fn facts(inventory: &Inventory) -> &Restoring {
-    inventory.restoring.known().unwrap()
-}
-
 fn pod(member: &ObservedMember) -> Option<&EtcdPod> {
     match &member.supervisor {
         Some(MemberSupervisor::Pod(FoundEtcd::One(pod))) => Some(pod),
@@ -50,7 +46,7 @@ fn pod(member: &ObservedMember) -> Option<&EtcdPod> {
 }
 
 /// Returns hosts whose data is ten revisions ahead of the snapshot.
-fn start(request: &ClusterRestore, members: [Member; 3], special: Trait) -> Inventory {
+fn start(request: &ClusterRestore, members: [Member; 3], special: Trait) -> Simulator<Restoring> {
     let mut seen = observed(request);
     let has_quorum = members.iter().filter(|it| **it == Member::Running).count() > 1;
     for ((id, member), state) in (1..).zip(&mut seen.members).zip(members) {
@@ -103,15 +99,15 @@ fn start(request: &ClusterRestore, members: [Member; 3], special: Trait) -> Inve
         master: Some(master),
         ..Remains::default()
     });
-    Inventory {
+    let inventory = Inventory {
         hosts: vec![host],
-        restoring: Fact::Known(seen),
         ..Inventory::default()
-    }
+    };
+    Simulator::with(inventory, seen)
 }
 
-fn apply_checked(simulator: &mut Simulator, step: &Step) {
-    let now = facts(&simulator.inventory);
+fn apply_checked(simulator: &mut Simulator<Restoring>, step: &Step) {
+    let now = &simulator.facts;
     match &step.action {
         Action::SwapData(_) => {
             assert!(
@@ -134,8 +130,8 @@ fn apply_checked(simulator: &mut Simulator, step: &Step) {
     simulator.apply(step);
 }
 
-fn check_end(command: Command, start: &Inventory, end: &Inventory) {
-    let (before, after) = (facts(start), facts(end));
+fn check_end(command: Command, start: &Simulator<Restoring>, end: &Simulator<Restoring>) {
+    let (before, after) = (&start.facts, &end.facts);
     let has_served_later_writes = before.running.iter().any(|it| it.has_quorum);
     assert!(
         !has_served_later_writes || command == Command::ReplaceRunning,
@@ -165,6 +161,7 @@ fn check_end(command: Command, start: &Inventory, end: &Inventory) {
     assert_eq!(after.running.iter().filter(|it| it.has_quorum).count(), 3);
     assert!(after.apiservers.iter().all(|it| it.ready.is_ok()));
     let mut masters = end
+        .inventory
         .hosts
         .iter()
         .filter_map(|it| it.remains.known()?.master.as_ref());
@@ -186,10 +183,10 @@ fn interrupt_everywhere(command: Command, members: [Member; 3], special: Trait) 
         ..request()
     };
     let start = start(&request, members, special);
-    let Ok(first) = plan(&request, &start) else {
+    let Ok(first) = plan(&request, &start.inventory, &start.facts) else {
         return 0;
     };
-    let mut running = Simulator::new(start.clone());
+    let mut running = start.clone();
     for step in &first.plan.steps {
         apply_checked(&mut running, step);
         let mut killed = running.clone();
@@ -197,13 +194,15 @@ fn interrupt_everywhere(command: Command, members: [Member; 3], special: Trait) 
             "{command:?} on {members:?} with {special:?}, after {} {}",
             step.on, step.action
         );
-        let rest = plan(&request, &killed.inventory)
+        let rest = plan(&request, &killed.inventory, &killed.facts)
             .unwrap_or_else(|refusal| panic!("{case}: {refusal:?}"));
         for step in &rest.plan.steps {
             apply_checked(&mut killed, step);
         }
-        check_end(command, &start, &killed.inventory);
-        let last = plan(&request, &killed.inventory).unwrap().plan;
+        check_end(command, &start, &killed);
+        let last = plan(&request, &killed.inventory, &killed.facts)
+            .unwrap()
+            .plan;
         assert!(last.is_empty(), "{case}: {:?}", last.steps);
     }
     first.plan.steps.len()

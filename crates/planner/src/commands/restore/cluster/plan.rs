@@ -33,7 +33,6 @@ use super::{
     COMMAND, ClusterRestore, access, bootstrap_guard, encryption, kubelets, late_writes,
     retired_cas,
 };
-use crate::guards::known::require_present;
 use crate::request::{Backup, SnapshotRequest};
 
 /// A plan, and the cluster that results from applying it.
@@ -58,8 +57,11 @@ pub struct PlannedRestore {
 /// # Errors
 /// A [`Refusal`] if the snapshot can't be trusted, a host is not ready, or more data would be lost
 /// than the operator has accepted.
-pub fn plan(request: &ClusterRestore, inventory: &Inventory) -> Result<PlannedRestore, Refusal> {
-    let observed = require_present(&inventory.restoring, "what the restore would replace")?;
+pub fn plan(
+    request: &ClusterRestore,
+    inventory: &Inventory,
+    observed: &Restoring,
+) -> Result<PlannedRestore, Refusal> {
     let snapshot = validated_snapshot(request, observed)?;
     preflight::check_hosts(request, observed)?;
     let stages = stages(request, observed, snapshot)?;

@@ -10,10 +10,10 @@ mod later_nodes;
 use etcdha_formats::snapshot::HashKv;
 use etcdha_formats::snapshot::history::Relation;
 use etcdha_formats::snapshot::restore::SnapshotSummary;
+use etcdha_inventory::Inventory;
 use etcdha_inventory::apiserver_manifest::{ApiserverManifest, FoundManifest, read_manifest};
 use etcdha_inventory::restoring::*;
 use etcdha_inventory::supervisor::{EtcdPod, EtcdUnit, FoundEtcd, MemberSupervisor};
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId, Refusal, Revision};
 use etcdha_steps::{
     Action, ApiserverTarget, CredentialFiles, DependsOn, OwnerIds, RestoreMark, Reversibility,
@@ -201,11 +201,7 @@ pub(crate) fn running(
 }
 
 fn plan(request: &ClusterRestore, observed: &Restoring) -> Result<PlannedRestore, Refusal> {
-    let inventory = Inventory {
-        restoring: Fact::Known(observed.clone()),
-        ..Inventory::default()
-    };
-    super::plan(request, &inventory)
+    super::plan(request, &Inventory::default(), observed)
 }
 
 fn id(request: &ClusterRestore, observed: &Restoring) -> &'static str {

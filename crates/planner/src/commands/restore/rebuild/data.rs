@@ -12,7 +12,7 @@ use etcdha_model::{ClusterId, ClusterSpec, MemberSpec, Refusal, RefusalId, Topol
 use etcdha_steps::{InitialPeer, MARK, RestoreMark, Step};
 use jiff::Timestamp;
 
-use super::{RebuildRequest, facts_of};
+use super::RebuildRequest;
 use crate::commands::apply::newcomers::successor::OldMaster;
 use crate::commands::restore::disk::Disk;
 use crate::commands::restore::member::{self as restore, MemberRestore, RequestedOwner};
@@ -67,8 +67,8 @@ pub fn readable(
 pub(super) fn decide(
     request: &RebuildRequest,
     inventory: &Inventory,
+    facts: &Rebuilding,
 ) -> Result<RebuildMarker, Refusal> {
-    let facts = facts_of(inventory)?;
     let lost = &request.lost;
     if let Some(earlier) = &lost.marker {
         if lost.needs_snapshot() && earlier.snapshot_sha256 != facts.snapshot.sha256 {
@@ -242,6 +242,7 @@ pub(super) fn marks(
     spec: &ClusterSpec,
     marker: &RebuildMarker,
     inventory: &Inventory,
+    facts: &Rebuilding,
 ) -> Result<Vec<Step>, Refusal> {
     let Some(cluster_id) = marker.cluster_id else {
         return Ok(Vec::new());
@@ -259,7 +260,7 @@ pub(super) fn marks(
     let mut steps = Vec::new();
     for member in restored_members(spec) {
         let name = &member.name;
-        let directory = facts_of(inventory)?.backup_dirs.get(name);
+        let directory = facts.backup_dirs.get(name);
         let directory =
             directory.ok_or_else(|| not_collected(format_args!("the backups on {name}")))?;
         let disk = Disk::of(inventory, name)?;

@@ -7,6 +7,7 @@ use etcdha_formats::snapshot::saved_files::{FilePurpose, Missing, Origin};
 use etcdha_inventory::backup_files::{
     KUBERNETES_SIGNER, OpenedFiles, is_foreign_manifest, is_signers_file, signers_in, unusable_keys,
 };
+use etcdha_inventory::rebuilding::Rebuilding;
 use etcdha_inventory::repairing::CaFile;
 use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_inventory::{Inventory, MANIFEST_DIR};
@@ -16,7 +17,7 @@ use etcdha_model::{
 use etcdha_pki::ca_paths_of;
 use etcdha_steps::Step;
 
-use super::{RebuildRequest, facts_of};
+use super::RebuildRequest;
 use crate::commands::restore::disk::{Disk, to_put};
 use crate::commands::restore::old_master::incomplete;
 use crate::request::SnapshotRequest;
@@ -146,9 +147,10 @@ pub(super) fn of_first_master(
     first: &MemberSpec,
     backup: &OpenedFiles,
     inventory: &Inventory,
+    facts: &Rebuilding,
 ) -> Result<Option<Step>, Refusal> {
     let disk = Disk::of(inventory, &first.name)?;
-    ensure_sockets(&disk, backup, &facts_of(inventory)?.foreign_manifests)?;
+    ensure_sockets(&disk, backup, &facts.foreign_manifests)?;
     // kubeadm keeps the key of a stacked etcd's CA on every master.
     let own_ca = backup
         .saved

@@ -3,34 +3,34 @@
 use etcdha_formats::snapshot::saved_files::SavedFiles;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::backup_files::KUBERNETES_SIGNER;
-use etcdha_inventory::rebuilding::KeptMaster;
+use etcdha_inventory::rebuilding::{KeptMaster, Rebuilding};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 use etcdha_steps::{Action, FileExpectation, Starter, Step, WaitApi, WriteFile};
 
-use super::{RebuildRequest, facts_of};
+use super::RebuildRequest;
 use crate::commands::apply::clients::api_of;
 use crate::commands::restore::disk::Disk;
 use crate::guards::known::not_collected;
 use crate::member_files::MANIFEST_MODE;
 use crate::request::SnapshotRequest;
 
-fn kept<'a>(inventory: &'a Inventory, name: &NodeName) -> Result<&'a KeptMaster, Refusal> {
-    let found = facts_of(inventory)?.kept_masters.get(name);
+fn kept<'a>(facts: &'a Rebuilding, name: &NodeName) -> Result<&'a KeptMaster, Refusal> {
+    let found = facts.kept_masters.get(name);
     found.ok_or_else(|| not_collected(format_args!("the apiserver of {name}")))
 }
 
 /// Refuses a backup that the apiservers could not use, and an etcd of theirs that still answers.
-pub(super) fn check(request: &RebuildRequest, inventory: &Inventory) -> Result<(), Refusal> {
+pub(super) fn check(request: &RebuildRequest, facts: &Rebuilding) -> Result<(), Refusal> {
     let saved = request.backup.saved.trust();
-    let keys = &facts_of(inventory)?.snapshot.summary.encryption_keys;
+    let keys = &facts.snapshot.summary.encryption_keys;
     let differs = |own: Option<&String>, purpose| {
         own.zip(saved.get(purpose))
             .is_some_and(|(own, saved)| own != saved)
     };
     for name in request.spec.control_planes().map(|master| &master.name) {
-        let master = kept(inventory, name)?;
+        let master = kept(facts, name)?;
         if differs(master.etcd_signer.as_ref(), SavedFiles::ETCD_SIGNER) {
             let path = master.apiserver.flag("etcd-cafile").unwrap_or_default();
             let what = format!("{path} on {name} is not the CA of etcd in the backup");
@@ -72,6 +72,7 @@ pub(super) fn check(request: &RebuildRequest, inventory: &Inventory) -> Result<(
 pub(super) fn reconnect(
     request: &RebuildRequest,
     inventory: &Inventory,
+    facts: &Rebuilding,
 ) -> Result<Vec<Step>, Refusal> {
     let (spec, mut steps) = (&request.spec, Vec::new());
     let urls = spec
@@ -84,7 +85,7 @@ pub(super) fn reconnect(
             apiserver: pod,
             manifest: text,
             ..
-        } = kept(inventory, &master.name)?;
+        } = kept(facts, &master.name)?;
         let mut servers = pod.flag("etcd-servers").unwrap_or_default().split(',');
         let action = if servers.all(|url| urls.iter().any(|it| it == url)) {
             Disk::of(inventory, &master.name)?.restart(

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::backup_files::OpenedFiles;
+use etcdha_inventory::rebuilding::Rebuilding;
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_manifest::etcd_release::settings_of;
 use etcdha_manifest::member_lists::with_extra_args;
@@ -18,7 +19,6 @@ use etcdha_model::{ClusterSpec, ExtraArg, MemberSpec, Refusal, RefusalId};
 use etcdha_pki::{key_beside, kinds_of};
 use etcdha_steps::{FileToPut, Step};
 
-use super::facts_of;
 use crate::commands::restore::disk::{Disk, to_put};
 use crate::member_files::{ca_in, chown_to_service, pair_in};
 
@@ -88,6 +88,7 @@ pub(super) fn plan(
     spec: &ClusterSpec,
     backup: &OpenedFiles,
     inventory: &Inventory,
+    facts: &Rebuilding,
 ) -> Result<Vec<Step>, Refusal> {
     let mut steps = Vec::new();
     for (index, member) in spec.etcd_members().enumerate() {
@@ -117,7 +118,7 @@ pub(super) fn plan(
         }
         steps.extend(disk.put(files, |_| "the files that etcd's flags name".to_owned())?);
         if !owned.is_empty()
-            && let Some(account) = facts_of(inventory)?.account_on(&member.name)
+            && let Some(account) = facts.account_on(&member.name)
         {
             let action = chown_to_service(spec, account, owned, Vec::new());
             steps.extend(action.map(|action| Step::new(&member.name, action)));

@@ -44,7 +44,7 @@ pub use target::{COMMAND, Lost, LostPart, Target, decide, target};
 use super::disk::Disk;
 use crate::commands::apply::external_etcd;
 use crate::commands::apply::stage::of_steps;
-use crate::guards::known::{not_collected, require_present};
+use crate::guards::known::not_collected;
 use crate::request::WorkflowRequest;
 
 /// What has been decided before the first change, and holds for all phases.
@@ -53,20 +53,20 @@ pub struct Rebuild {
     pub marker: RebuildMarker,
 }
 
-fn facts_of(inventory: &Inventory) -> Result<&Rebuilding, Refusal> {
-    require_present(&inventory.rebuilding, "the state of the hosts")
-}
-
 /// Checks that a cluster could work with this backup. It comes before the checks of the hosts, because
 /// those are of no use with another backup.
 ///
 /// # Errors
 /// The backup lacks something, or does not suit what is kept.
-pub fn check_backup(request: &RebuildRequest, inventory: &Inventory) -> Result<(), Refusal> {
+pub fn check_backup(
+    request: &RebuildRequest,
+    inventory: &Inventory,
+    facts: &Rebuilding,
+) -> Result<(), Refusal> {
     let RebuildRequest {
         spec, backup, lost, ..
     } = request;
-    let snapshot = &facts_of(inventory)?.snapshot;
+    let snapshot = &facts.snapshot;
     files::ensure_complete(spec, backup, &snapshot.summary.encryption_keys, inventory)?;
     if request.has_other_files {
         files::ensure_same_ca(backup, snapshot)?;
@@ -75,7 +75,7 @@ pub fn check_backup(request: &RebuildRequest, inventory: &Inventory) -> Result<(
         data::ensure_fits(spec, snapshot, request.old_master.as_ref())?;
     }
     if lost.keeps_masters() {
-        kept_masters::check(request, inventory)?;
+        kept_masters::check(request, facts)?;
     }
     Ok(())
 }
@@ -94,8 +94,12 @@ pub fn name_plan(request: &RebuildRequest, plan: &mut Plan) {
 impl Rebuild {
     /// # Errors
     /// The hosts have other data, or the clock is wrong.
-    pub fn new(request: RebuildRequest, inventory: &Inventory) -> Result<Self, Refusal> {
-        let marker = data::decide(&request, inventory)?;
+    pub fn new(
+        request: RebuildRequest,
+        inventory: &Inventory,
+        facts: &Rebuilding,
+    ) -> Result<Self, Refusal> {
+        let marker = data::decide(&request, inventory, facts)?;
         Ok(Self { request, marker })
     }
 
@@ -112,9 +116,13 @@ impl Rebuild {
     ///
     /// # Errors
     /// A host has a file or data that is not the backup's.
-    pub fn plan(&self, phase: Phase, inventory: &Inventory) -> Result<Plan, Refusal> {
+    pub fn plan(
+        &self,
+        phase: Phase,
+        inventory: &Inventory,
+        facts: &Rebuilding,
+    ) -> Result<Plan, Refusal> {
         let request = &self.request;
-        let facts = facts_of(inventory)?;
         let restores_data = self.marker.cluster_id.is_some();
         let steps = match phase {
             Phase::SupplyEtcd => facts.supplies.clone(),
@@ -123,7 +131,7 @@ impl Rebuild {
                 &request.backup,
                 inventory,
             )?,
-            Phase::Files => self.files(inventory)?,
+            Phase::Files => self.files(inventory, facts)?,
             Phase::Etcd(part) if restores_data => {
                 external_etcd::plan(&request.spec, &facts.external, part)?
             }
@@ -132,10 +140,10 @@ impl Rebuild {
             }
             Phase::FirstMaster => Vec::from_iter(self.first_master(facts)?),
             Phase::KeptMasters if request.lost.keeps_masters() => {
-                kept_masters::reconnect(request, inventory)?
+                kept_masters::reconnect(request, inventory, facts)?
             }
             Phase::KubeadmConfig => return Ok(kubeadm_config::plan(request, inventory)),
-            Phase::TakeOver => self.take_over(inventory)?,
+            Phase::TakeOver => self.take_over(inventory, facts)?,
             Phase::Packages
             | Phase::Preflight
             | Phase::Prepare
@@ -147,13 +155,18 @@ impl Rebuild {
         Ok(of_steps(steps))
     }
 
-    fn files(&self, inventory: &Inventory) -> Result<Vec<Step>, Refusal> {
+    fn files(&self, inventory: &Inventory, facts: &Rebuilding) -> Result<Vec<Step>, Refusal> {
         let request = &self.request;
         // A job that a reset has left would save the restored data, and a repeated run would then find
         // another newest backup.
-        let mut steps = facts_of(inventory)?.job_pauses.clone();
+        let mut steps = facts.job_pauses.clone();
         if let Some(first) = request.bare_master() {
-            steps.extend(files::of_first_master(first, &request.backup, inventory)?);
+            steps.extend(files::of_first_master(
+                first,
+                &request.backup,
+                inventory,
+                facts,
+            )?);
         }
         steps.extend(files::of_etcd_ca(request, inventory)?);
         if !request.lost.keeps_data() {
@@ -161,6 +174,7 @@ impl Rebuild {
                 &request.spec,
                 &request.backup,
                 inventory,
+                facts,
             )?);
         }
         steps.extend(self.write_marker(&self.marker, inventory)?);
@@ -184,13 +198,17 @@ impl Rebuild {
         ))
     }
 
-    fn take_over(&self, inventory: &Inventory) -> Result<Vec<Step>, Refusal> {
-        let facts = facts_of(inventory)?;
+    fn take_over(&self, inventory: &Inventory, facts: &Rebuilding) -> Result<Vec<Step>, Refusal> {
         let mut steps = Vec::new();
         if let Some((nodes, old)) = facts.nodes.as_ref().zip(self.request.old_master.as_ref()) {
             steps = nodes::replace_masters(nodes, old, self.marker.first_revision);
         }
-        steps.extend(data::marks(&self.request.spec, &self.marker, inventory)?);
+        steps.extend(data::marks(
+            &self.request.spec,
+            &self.marker,
+            inventory,
+            facts,
+        )?);
         steps.extend(facts.job_resumptions.clone());
         let serving = RebuildMarker {
             has_served: true,
@@ -217,14 +235,9 @@ impl Rebuild {
     }
 
     /// Adds whose data this is, and what else happens, to the plan of all phases.
-    ///
-    /// # Errors
-    /// The snapshot was not read.
-    pub fn describe(&self, plan: &mut Plan, inventory: &Inventory) -> Result<(), Refusal> {
-        let facts = facts_of(inventory)?;
+    pub fn describe(&self, plan: &mut Plan, facts: &Rebuilding) {
         plan.replacement = self.replacement(facts);
         plan.differences.splice(0..0, self.differences(facts));
-        Ok(())
     }
 
     /// Returns `None` if the hosts keep the data that they have.
