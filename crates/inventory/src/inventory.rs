@@ -16,14 +16,12 @@ use crate::control_plane::ControlPlaneFacts;
 use crate::host_check::NodeCheckReport;
 use crate::host_files::HostFiles;
 use crate::issuance::Issuance;
-use crate::joining::Joining;
 use crate::keys::{KeyFacts, RetiredCas};
 use crate::matching::node_of_member;
 use crate::node_setup::NodeSetup;
 use crate::nodes::NewCluster;
 use crate::nodes::{BareHosts, ClusterNodes, NodeChecks};
 use crate::programs::LintViolation;
-use crate::repointing::Repointing;
 use crate::wiping::HostToWipe;
 use crate::{
     ApiserverRow, Certificates, Fact, HostFacts, JobRun, KubernetesView, LeaseRow, MemberConfig,
@@ -75,11 +73,6 @@ pub struct Inventory {
     pub runs: Fact<Runs>,
     /// The node on which the cluster file expects the key of etcd's CA.
     pub ca_host: Fact<NodeName>,
-    #[serde(skip)]
-    pub joining: Fact<Joining>,
-    /// It is absent if no apiserver has to be repointed.
-    #[serde(skip)]
-    pub repointing: Fact<Repointing>,
     #[serde(skip)]
     pub issuance: Fact<Issuance>,
     #[serde(skip)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::{Applied, Context};
-use etcdha_inventory::Inventory;
+use etcdha_inventory::repointing::Repointing;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, NodeName, parse_duration};
 use etcdha_planner::commands::repoint::plan;
@@ -189,7 +189,7 @@ pub(super) fn roll(
         )
         .await;
         let observed = observed.map_err(etcd::observe_error)?;
-        let mut plan = plan(&request.planning(), &observed).map_err(CliError::refusal)?;
+        let mut plan = plan(&request.planning(), Some(&observed)).map_err(CliError::refusal)?;
         if !plan.is_empty() {
             plan.notes
                 .extend(bootstrap_warnings(&request, &access).await);
@@ -247,7 +247,7 @@ fn names(args: &RollArgs, spec: &ClusterSpec) -> Result<Vec<NodeName>, CliError>
 async fn apply(
     args: &RollArgs,
     request: &ApiserverRequest,
-    observed: &Inventory,
+    observed: &Repointing,
     plan: Plan,
     session: &Session,
     output: &Output,
@@ -276,7 +276,7 @@ async fn apply(
 
 fn report(
     request: &ApiserverRequest,
-    observed: &Inventory,
+    observed: &Repointing,
     plan: &Plan,
     applied: Option<&Applied>,
 ) -> RollReport {
@@ -294,7 +294,7 @@ fn report(
 
 /// Returns the result for each selected apiserver.
 pub(in crate::cli) fn rows(
-    observed: &Inventory,
+    observed: &Repointing,
     plan: &Plan,
     applied: Option<&Applied>,
 ) -> Vec<Row> {
@@ -313,21 +313,16 @@ pub(in crate::cli) fn rows(
         let mut steps = plan.steps.iter().filter(|step| step.on.name() == node);
         steps.any(|step| matches!(step.action, Action::RepointApiserver(_)))
     };
-    let rows = observed
-        .repointing
-        .known()
-        .into_iter()
-        .flat_map(|facts| &facts.nodes)
-        .filter_map(|node| {
-            let wanted = node.desired.as_ref()?.as_ref().ok()?;
-            let name = node.name.to_string();
-            Some(Row {
-                servers: wanted.settings.etcd.flags.servers.clone(),
-                label: wanted.label.clone(),
-                changed: is_repointed(&name),
-                verification: verification_of(&name),
-                node: name,
-            })
-        });
+    let rows = observed.nodes.iter().filter_map(|node| {
+        let wanted = node.desired.as_ref()?.as_ref().ok()?;
+        let name = node.name.to_string();
+        Some(Row {
+            servers: wanted.settings.etcd.flags.servers.clone(),
+            label: wanted.label.clone(),
+            changed: is_repointed(&name),
+            verification: verification_of(&name),
+            node: name,
+        })
+    });
     rows.collect()
 }

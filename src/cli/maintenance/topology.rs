@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport};
 use etcdha_engine::{Applied, Context};
+use etcdha_inventory::repointing::Repointing;
 use etcdha_model::etcd::Quorum;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, NodeName, Topology};
@@ -153,16 +154,19 @@ pub(in crate::cli) fn run(args: &MoveArgs, session: &Session, output: &Output) -
             observing,
         )
         .await;
-        let observation = observation.map_err(etcd::observe_error)?;
+        let (observation, apiservers) = observation.map_err(etcd::observe_error)?;
         let plan = plan(
             &request.add.planning(),
             &request.repoint.planning(),
             &observation.inventory,
+            &observation.joining,
+            &apiservers,
         );
         apply(
             args,
             &request,
             observation,
+            &apiservers,
             plan.map_err(CliError::refusal)?,
             session,
             output,
@@ -240,6 +244,7 @@ async fn apply(
     args: &MoveArgs,
     request: &TopologyMoveRequest,
     observation: AddObservation,
+    apiservers: &Repointing,
     plan: Plan,
     session: &Session,
     output: &Output,
@@ -276,7 +281,7 @@ async fn apply(
         topology: spec.topology.as_str(),
         quorum,
         availability,
-        rows: rows(&observation.inventory, &plan, applied.as_ref()),
+        rows: rows(apiservers, &plan, applied.as_ref()),
         still_voting,
         receipt: applied.map(|applied| applied.receipt_path.display().to_string()),
     })?;

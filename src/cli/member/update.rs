@@ -233,7 +233,13 @@ async fn planned_move(
     let found = observe(request, member, access)
         .await
         .map_err(etcd::observe_error)?;
-    let plan = plan(&request.planning(), member, &found.inventory, &found.moving)
-        .map_err(CliError::refusal)?;
+    let plan = plan(
+        &request.planning(),
+        member,
+        &found.inventory,
+        &found.moving,
+        found.repointing.as_ref(),
+    )
+    .map_err(CliError::refusal)?;
     Ok((plan, found.access, found.authority))
 }

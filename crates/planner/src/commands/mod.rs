@@ -1,5 +1,5 @@
-//! One planner for each command. Each takes a request and an inventory, and returns a plan or a
-//! refusal.
+//! One planner for each command. Each takes a request, the inventory, and the facts that only its
+//! command collects. It returns a plan or a refusal.
 
 pub mod add;
 pub mod alarm;
@@ -43,7 +43,6 @@ use crate::guards::next_start::ensure_restart_keeps_members;
 use crate::guards::releases::ensure_same_release_starts;
 use crate::request::{AddRequest, CertificateRequest, RemoveRequest};
 use crate::rolling::{RollingCluster, Surroundings, ensure_one_manifest};
-use crate::simulator::predict;
 use crate::{Options, Planning, Request};
 
 /// Returns the parts of the inventory that every change needs in which members take turns.
@@ -93,7 +92,8 @@ pub fn needs(request: &Request) -> Vec<Part> {
     }
 }
 
-/// Plans a request.
+/// Plans a request that needs nothing but the inventory. The other commands call their planners
+/// themselves, with their own facts.
 ///
 /// # Errors
 /// A guard has refused, or lacks a fact.
@@ -108,7 +108,12 @@ pub fn plan(request: &Request, options: &Options, inventory: &Inventory) -> Resu
         Request::Certificates(request) => certificates::plan(request, options, inventory),
         Request::Disarm => alarm::plan(inventory),
         Request::Repair(request) => repair::plan(request, options, inventory),
-        Request::Workflow(_)
+        Request::Add(_)
+        | Request::Remove(_)
+        | Request::Clean(_)
+        | Request::Replace { .. }
+        | Request::Repoint(_)
+        | Request::Workflow(_)
         | Request::Query(_)
         | Request::Snapshot(_)
         | Request::FrontEnd(_)
@@ -116,19 +121,6 @@ pub fn plan(request: &Request, options: &Options, inventory: &Inventory) -> Resu
         Request::ChangeRelease(target) => release::plan(inventory, target, options),
         Request::MoveLeader { to } => Ok(roles::move_leader(inventory, to.as_deref())?.0),
         Request::Promote(promote) => roles::promote(inventory, promote, options),
-        Request::Add(add) => add::plan(&planning(inventory, options, add)?, inventory),
-        Request::Clean(clean) if remove::Leaving::find(clean, inventory)?.listed.is_some() => {
-            Ok(Plan::default())
-        }
-        Request::Remove(remove) | Request::Clean(remove) => {
-            remove::plan(&planning(inventory, options, remove)?, inventory)
-        }
-        Request::Repoint(repoint) => {
-            repoint::plan(&planning(inventory, options, repoint)?, inventory)
-        }
-        Request::Replace { old, new } => {
-            plan_phases(&replacement(inventory, old, new)?, options, inventory)
-        }
     };
     match &planned {
         Ok(plan) => tracing::debug!(?request, steps = plan.steps.len(), "the request is planned"),
@@ -137,23 +129,7 @@ pub fn plan(request: &Request, options: &Options, inventory: &Inventory) -> Resu
     planned
 }
 
-/// Plans each phase on the inventory that the phases before it are predicted to leave.
-pub(crate) fn plan_phases(
-    phases: &[Request],
-    options: &Options,
-    inventory: &Inventory,
-) -> Result<Plan, Refusal> {
-    let mut joined = Plan::default();
-    let mut inventory = inventory.clone();
-    for phase in phases {
-        let planned = plan(phase, options, &inventory)?;
-        inventory = predict(inventory, &planned.steps);
-        joined.append_phase(planned);
-    }
-    Ok(joined)
-}
-
-fn replacement(
+pub(crate) fn replacement(
     inventory: &Inventory,
     old: &NodeName,
     new: &NodeName,

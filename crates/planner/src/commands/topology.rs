@@ -6,7 +6,9 @@
 //! that work.
 
 use etcdha_inventory::Inventory;
+use etcdha_inventory::joining::Joining;
 use etcdha_inventory::matching::MatchBy;
+use etcdha_inventory::repointing::Repointing;
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, Refusal, Topology, counted};
 use etcdha_steps::{Action, Plan, Step};
@@ -24,9 +26,11 @@ pub fn plan(
     members: &Planning<AddRequest>,
     apiservers: &Planning<RepointRequest>,
     inventory: &Inventory,
+    joining: &Joining,
+    repointing: &Repointing,
 ) -> Result<Plan, Refusal> {
-    let add = add::plan(members, inventory)?;
-    let repoint = repoint::plan(apiservers, inventory)?;
+    let add = add::plan(members, inventory, joining)?;
+    let repoint = repoint::plan(apiservers, Some(repointing))?;
     let (spec, view) = require_cluster(inventory)?;
     Ok(joined(spec, add, repoint, &still_voting(spec, view)))
 }

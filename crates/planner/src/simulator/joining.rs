@@ -2,36 +2,56 @@
 
 use std::path::Path;
 
-use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::joining::{CaFileState, Joining, JoiningHost, PortState};
 use etcdha_inventory::{Fact, InstalledMember, Inventory, PairState};
 use etcdha_model::host::DataDirState;
 use etcdha_model::{ApiserverUrl, Host, NodeName, Topology};
 use etcdha_steps::{
-    CopyFromMaster, FileExpectation, JoinTarget, Repoint, RetireMember, Supervisor, WriteFile,
+    Action, CopyFromMaster, FileExpectation, JoinPart, JoinTarget, Repoint, RetireMember, Step,
+    Supervisor, WriteFile,
 };
 
+use super::{CommandFacts, node_of};
 use crate::member_files::{ca_in, etcd_manifest, supervisor_file};
 
-fn new_host<'a>(
-    joining: &'a mut Fact<Joining>,
-    node: Option<&NodeName>,
-) -> Option<&'a mut JoiningHost> {
+impl CommandFacts for Joining {
+    fn follow(&mut self, step: &Step, inventory: &mut Inventory) {
+        let node = node_of(step);
+        let on = node.as_ref();
+        match &step.action {
+            Action::MakeLeaves(make) if make.leaves.iter().any(|leaf| leaf.kind != "apiserver") => {
+                give_leaves(self, on);
+            }
+            Action::InstallCa(_) => give_ca(self, on),
+            Action::CopyFromMaster(copy) => copy_ca(inventory, self, on, copy),
+            Action::WriteFile(file) => write(inventory, self, on, file),
+            Action::WaitCaughtUp(wait) => catch_up(inventory, self, on, &wait.member),
+            Action::KubeadmJoin(join) if join.part == JoinPart::Node => start_kubelet(self, on),
+            Action::RetireMember(retire) => {
+                if let Some(host) = new_host(self, on) {
+                    vacate(host, retire);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn new_host<'a>(joining: &'a mut Joining, node: Option<&NodeName>) -> Option<&'a mut JoiningHost> {
     joining
-        .known_mut()?
         .hosts
         .iter_mut()
         .find(|host| Some(&host.name) == node)
 }
 
-pub(super) fn give_ca(inventory: &mut Inventory, node: Option<&NodeName>) {
-    if let Some(host) = new_host(&mut inventory.joining, node) {
+fn give_ca(joining: &mut Joining, node: Option<&NodeName>) {
+    if let Some(host) = new_host(joining, node) {
         host.ca_file = CaFileState::Trusted;
     }
 }
 
-pub(super) fn give_leaves(inventory: &mut Inventory, node: Option<&NodeName>) {
-    for (_, state) in new_host(&mut inventory.joining, node)
+fn give_leaves(joining: &mut Joining, node: Option<&NodeName>) {
+    for (_, state) in new_host(joining, node)
         .into_iter()
         .flat_map(|it| &mut it.certificates)
     {
@@ -39,11 +59,8 @@ pub(super) fn give_leaves(inventory: &mut Inventory, node: Option<&NodeName>) {
     }
 }
 
-pub(super) fn write(inventory: &mut Inventory, node: Option<&NodeName>, file: &WriteFile) {
-    if let Some((spec, host)) = inventory
-        .declared
-        .as_ref()
-        .zip(new_host(&mut inventory.joining, node))
+fn write(inventory: &Inventory, joining: &mut Joining, node: Option<&NodeName>, file: &WriteFile) {
+    if let Some((spec, host)) = inventory.declared.as_ref().zip(new_host(joining, node))
         && spec
             .member(&host.name)
             .is_some_and(|member| file.path == supervisor_file(spec, member))
@@ -53,12 +70,13 @@ pub(super) fn write(inventory: &mut Inventory, node: Option<&NodeName>, file: &W
 }
 
 /// Gives a new host the data and the open ports of the learner that has started there.
-pub(super) fn catch_up(inventory: &mut Inventory, node: Option<&NodeName>, target: &JoinTarget) {
-    let Some((view, host)) = inventory
-        .etcd
-        .known()
-        .zip(new_host(&mut inventory.joining, node))
-    else {
+fn catch_up(
+    inventory: &mut Inventory,
+    joining: &mut Joining,
+    node: Option<&NodeName>,
+    target: &JoinTarget,
+) {
+    let Some((view, host)) = inventory.etcd.known().zip(new_host(joining, node)) else {
         return;
     };
     let mut members = view.members.iter();
@@ -90,7 +108,7 @@ pub(super) fn catch_up(inventory: &mut Inventory, node: Option<&NodeName>, targe
 }
 
 /// Stops a host's etcd, and sets its files aside.
-pub(super) fn retire(inventory: &mut Inventory, node: Option<&NodeName>, retire: &RetireMember) {
+pub(super) fn retire(inventory: &mut Inventory, node: Option<&NodeName>) {
     let host = node.and_then(|name| inventory.host_mut(name));
     if let Some(host) = host {
         host.process = Fact::Absent;
@@ -98,14 +116,6 @@ pub(super) fn retire(inventory: &mut Inventory, node: Option<&NodeName>, retire:
     }
     if let Some(runs) = inventory.runs.known_mut() {
         runs.removals.uncleaned.retain(|name| Some(name) != node);
-    }
-    let hosts = inventory
-        .joining
-        .known_mut()
-        .into_iter()
-        .flat_map(|joining| &mut joining.hosts);
-    for host in hosts.filter(|host| Some(&host.name) == node) {
-        vacate(host, retire);
     }
 }
 
@@ -167,36 +177,29 @@ pub(super) fn repoint(inventory: &mut Inventory, node: Option<&NodeName>, repoin
     for pod in own.filter_map(|row| row.pod.known_mut()) {
         pod.etcd = repoint.etcd.clone();
     }
-    let nodes = inventory
-        .repointing
-        .known_mut()
-        .into_iter()
-        .flat_map(|facts| &mut facts.nodes);
-    for repointed in nodes.filter(|repointed| Some(&repointed.name) == node) {
-        if let FoundManifest::One(manifest) = &mut repointed.manifest {
-            manifest.text = repoint.file.contents.to_string();
-            manifest.settings.etcd = repoint.etcd.clone();
-        }
-        repointed.running = Some(repoint.etcd.flags.clone());
-    }
 }
 
 /// Gives a new master etcd's CA, if that is among the files that all masters share.
-pub(super) fn copy_ca(inventory: &mut Inventory, node: Option<&NodeName>, copy: &CopyFromMaster) {
+fn copy_ca(
+    inventory: &Inventory,
+    joining: &mut Joining,
+    node: Option<&NodeName>,
+    copy: &CopyFromMaster,
+) {
     let has_ca = inventory
         .declared
         .as_ref()
         .is_some_and(|spec| copy.paths.contains(&ca_in(&spec.pki.host_dir, spec)));
     if has_ca
-        && let Some(host) = new_host(&mut inventory.joining, node)
+        && let Some(host) = new_host(joining, node)
         && host.ca_file == CaFileState::Missing
     {
         host.ca_file = CaFileState::Trusted;
     }
 }
 
-pub(super) fn start_kubelet(inventory: &mut Inventory, node: Option<&NodeName>) {
-    if let Some(host) = new_host(&mut inventory.joining, node) {
+fn start_kubelet(joining: &mut Joining, node: Option<&NodeName>) {
+    if let Some(host) = new_host(joining, node) {
         host.is_kubelet_down = false;
     }
 }

@@ -107,16 +107,8 @@ impl<F: CommandFacts> Simulator<F> {
         }
         match &step.action {
             Action::MakeCa(_) => certificates::make_ca(inventory),
-            Action::MakeLeaves(make) => {
-                certificates::make_leaves(inventory, make);
-                if make.leaves.iter().any(|leaf| leaf.kind != "apiserver") {
-                    joining::give_leaves(inventory, on);
-                }
-            }
-            Action::InstallCa(install) => {
-                certificates::install_ca(inventory, install);
-                joining::give_ca(inventory, on);
-            }
+            Action::MakeLeaves(make) => certificates::make_leaves(inventory, make),
+            Action::InstallCa(install) => certificates::install_ca(inventory, install),
             Action::StoreCa(store) => certificates::store_ca(inventory, store),
             Action::RecordRotation(record) => certificates::record_rotation(inventory, on, record),
             Action::InstallKey(install) => certificates::install_key(inventory, on, install),
@@ -134,7 +126,6 @@ impl<F: CommandFacts> Simulator<F> {
                 if let Some(host) = on.and_then(|name| inventory.host_mut(name)) {
                     files::write(host, file);
                 }
-                joining::write(inventory, on, file);
                 disks::write(inventory, &step.on, &file.path, file.contents.as_bytes());
                 nodes::finish_election(inventory, step);
             }
@@ -151,14 +142,11 @@ impl<F: CommandFacts> Simulator<F> {
                 }
                 nodes::start_member(inventory, on);
             }
-            Action::WaitCaughtUp(wait) => {
-                members::join(inventory, &wait.member, true);
-                joining::catch_up(inventory, on, &wait.member);
-            }
+            Action::WaitCaughtUp(wait) => members::join(inventory, &wait.member, true),
             Action::Promote(promote) => members::join(inventory, &promote.member, false),
             Action::RemoveMember(remove) => members::remove(inventory, remove),
             Action::RetireMember(retire) => {
-                joining::retire(inventory, on, retire);
+                joining::retire(inventory, on);
                 members::retire(inventory, retire);
                 nodes::retire_member(inventory, on);
             }
@@ -214,13 +202,11 @@ impl<F: CommandFacts> Simulator<F> {
             Action::CopyFromMaster(copy) => {
                 nodes::copy_shared_files(inventory, on);
                 disks::copy(inventory, &step.on, copy);
-                joining::copy_ca(inventory, on, copy);
                 components::copy_key(inventory, on, copy);
                 certificates::copy_record(inventory, on, copy);
             }
             Action::KubeadmJoin(join) if join.part == JoinPart::Node => {
                 nodes::join(inventory, on, true);
-                joining::start_kubelet(inventory, on);
                 kubernetes::add_node(inventory, &join.node);
             }
             Action::KubeadmJoin(_) => {
@@ -382,7 +368,16 @@ pub(crate) fn members_after(spec: &ClusterSpec, view: &ClusterView, steps: &[Ste
 
 /// Returns the inventory as it will be after these steps.
 pub fn predict(inventory: Inventory, steps: &[Step]) -> Inventory {
-    let mut simulator = Simulator::new(inventory);
+    predict_with(inventory, (), steps).0
+}
+
+/// Returns the inventory and a command's facts as they will be after these steps.
+pub fn predict_with<F: CommandFacts>(
+    inventory: Inventory,
+    facts: F,
+    steps: &[Step],
+) -> (Inventory, F) {
+    let mut simulator = Simulator::with(inventory, facts);
     steps.iter().for_each(|step| simulator.apply(step));
-    simulator.inventory
+    (simulator.inventory, simulator.facts)
 }

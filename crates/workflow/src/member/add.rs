@@ -5,14 +5,15 @@ use std::path::Path;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::wait_until_published;
 use etcdha_host::node::Node;
-use etcdha_inventory::{Fact, Inventory, Part};
+use etcdha_inventory::joining::Joining;
+use etcdha_inventory::{Inventory, Part};
 use etcdha_manifest::bootstrap::Bootstrap;
 use etcdha_model::ClientUrl;
 use etcdha_model::etcd::{ClusterView, Quorum};
 use etcdha_pki::CertificateAuthority;
 use etcdha_planner::commands::add;
 use etcdha_planner::guards::known::require_cluster;
-use etcdha_planner::simulator::{predict, serving_endpoints};
+use etcdha_planner::simulator::{predict, predict_with, serving_endpoints};
 use etcdha_steps::{Action, ClusterRecord, Plan, Receipt, Step, WaitPublished};
 
 use crate::collect::{Purpose, Sources, add_surroundings, collect, joining};
@@ -25,6 +26,8 @@ use crate::{Cluster, ObserveError};
 #[derive(Debug)]
 pub struct AddObservation {
     pub inventory: Inventory,
+    /// The hosts that are to join.
+    pub joining: Joining,
     /// The members in that inventory.
     pub view: ClusterView,
     /// The signing CA, if there is one.
@@ -57,19 +60,20 @@ pub(crate) async fn observe(
     let mut access = access.with_endpoints(serving_endpoints(earlier, spec, &view));
     let (joining, authority) =
         Box::pin(joining::observe(request, &predicted, &view, &mut access)).await?;
-    found.joining = Fact::Known(joining);
     // This takes a login to every node, which no other addition needs.
     if add::may_restart_a_pod(request, &predicted)
         || interrupted_restart(spec, &request.receipts).is_some()
     {
         add_surroundings(sources, &mut found);
     }
-    let joining = request.names.iter().filter_map(|name| spec.member(name));
+    let new = request.names.iter().filter_map(|name| spec.member(name));
     access
         .endpoints
-        .extend(joining.map(|member| spec.client_url(member)));
+        .extend(new.map(|member| spec.client_url(member)));
+    let (inventory, joining) = predict_with(found, joining, earlier);
     Ok(AddObservation {
-        inventory: predict(found, earlier),
+        inventory,
+        joining,
         view,
         authority,
         access,

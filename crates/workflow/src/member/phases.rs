@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::{Context, Events};
 use etcdha_model::{MemberSpec, counted};
+use etcdha_planner::commands;
 use etcdha_planner::commands::add::two_voters_note;
-use etcdha_planner::commands::remove::RemoveSummary;
+use etcdha_planner::commands::remove::{RemoveSummary, plan_cleaning};
 use etcdha_planner::simulator::{changes_members, promoted, retired};
-use etcdha_planner::{Request, commands};
 use etcdha_steps::{Action, Plan, Step};
 
 use super::add::{self, AddSummary};
@@ -109,24 +109,27 @@ impl Predicted for Phase {
             }
             Self::Add(request) => {
                 let found = Box::pin(add::observe(request, access, earlier)).await?;
-                let mut plan = commands::add::plan(&request.planning(), &found.inventory)?;
+                let mut plan =
+                    commands::add::plan(&request.planning(), &found.inventory, &found.joining)?;
                 plan.title = Some(title_of_addition(&plan));
                 let summary = Summary::Add(AddSummary::of(request, &found.view, &plan));
                 (&request.spec, plan, summary, found.access, found.authority)
             }
             Self::Remove(request) | Self::Clean(request) => {
-                let (inventory, access) =
+                let (inventory, facts, access) =
                     Box::pin(remove::observe(request, access, earlier)).await?;
-                let (kind, summarize): (fn(_) -> _, fn(_) -> _) = match self {
-                    Self::Clean(_) => (Request::Clean, Summary::Clean),
-                    _ => (Request::Remove, Summary::Remove),
+                let planning = request.planning();
+                let (plan, summarize): (_, fn(_) -> _) = match self {
+                    Self::Clean(_) => (
+                        plan_cleaning(&planning, &inventory, &facts)?,
+                        Summary::Clean,
+                    ),
+                    _ => (
+                        commands::remove::plan(&planning, &inventory, &facts)?,
+                        Summary::Remove,
+                    ),
                 };
-                let plan = commands::plan(
-                    &kind(request.request.clone()),
-                    &request.options(),
-                    &inventory,
-                )?;
-                let summary = RemoveSummary::of(&request.planning(), &inventory, &plan)?;
+                let summary = RemoveSummary::of(&planning, &inventory, &plan)?;
                 (&request.spec, plan, summarize(summary), access, None)
             }
             Self::Unprepare(spec, prepared) => {

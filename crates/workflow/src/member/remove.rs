@@ -4,10 +4,10 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::files::FileError;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::repointing::{Repointing, Serving};
-use etcdha_inventory::{Fact, Inventory, Part, PendingRemovals};
+use etcdha_inventory::{Inventory, Part, PendingRemovals};
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::{MemberSpec, Role};
-use etcdha_planner::commands::remove::{self, Leaving};
+use etcdha_planner::commands::remove::{self, Leaving, RemovalFacts};
 use etcdha_planner::commands::replace;
 use etcdha_planner::examine::second_cluster::explain;
 use etcdha_planner::guards::known::require_cluster;
@@ -31,16 +31,16 @@ pub(crate) async fn observe(
     request: &MemberRemoveRequest,
     access: &ClusterAccess,
     earlier: &[Step],
-) -> Result<(Inventory, ClusterAccess), ObserveError> {
-    let mut inventory = predict(
+) -> Result<(Inventory, RemovalFacts, ClusterAccess), ObserveError> {
+    let inventory = predict(
         collect_for_removal(request, access, &remove::NEEDS)?,
         earlier,
     );
     let leaving = Leaving::find(request, &inventory)?;
-    if let Some(node) = leaving.node.as_ref().filter(|_| leaving.takes_host_along) {
-        let host = departure::of_former_member(&request.spec, node, &[], &request.backup_dir)?;
-        inventory.wiping.insert(node.name.clone(), host);
-    }
+    let departing = leaving.node.as_ref().filter(|_| leaving.takes_host_along);
+    let to_wipe = departing
+        .map(|node| departure::of_former_member(&request.spec, node, &[], &request.backup_dir))
+        .transpose()?;
     let (_, view) = require_cluster(&inventory)?;
     let mut staying = serving_endpoints(earlier, &request.spec, view);
     staying.retain(|url| {
@@ -55,8 +55,11 @@ pub(crate) async fn observe(
     if let Some((facts, runs)) = repointing.as_mut().zip(inventory.runs.known()) {
         adjust_for_second_cluster(request, view, &runs.removals, facts)?;
     }
-    inventory.repointing = repointing.map_or(Fact::Absent, Fact::Known);
-    Ok((inventory, access))
+    let facts = RemovalFacts {
+        repointing,
+        to_wipe,
+    };
+    Ok((inventory, facts, access))
 }
 
 /// Collects these parts of the real cluster, some of whose hosts may run a second one.

@@ -1,14 +1,13 @@
-//! Collects the inventory for `etcd repoint`, `etcd repoint --servers previous` and `etcd move`.
+//! Collects the facts for `etcd repoint` and `etcd move`.
 
 use etcdha_clients::etcd::{self, ClusterAccess};
-use etcdha_inventory::{Fact, Inventory};
+use etcdha_inventory::repointing::Repointing;
 use etcdha_model::NodeName;
 use etcdha_model::request::Query;
 use etcdha_planner::commands::repoint;
 use etcdha_planner::examine::next_start;
 use etcdha_planner::request::{RepointRequest, ServerSelection};
 use etcdha_steps::Plan;
-use jiff::Timestamp;
 
 use super::add::{self, AddObservation};
 use crate::ObserveError;
@@ -26,10 +25,8 @@ use crate::request::{ApiserverRequest, MemberAddRequest};
 pub async fn observe(
     request: &ApiserverRequest,
     access: &ClusterAccess,
-) -> Result<Inventory, ObserveError> {
-    let mut inventory = Inventory::new(Some(request.spec.spec.clone()), Timestamp::now());
-    inventory.repointing = Fact::Known(Box::pin(repointing::observe(request, access)).await?);
-    Ok(inventory)
+) -> Result<Repointing, ObserveError> {
+    Box::pin(repointing::observe(request, access)).await
 }
 
 /// Collects the members that are to join, and the apiservers that are to use them.
@@ -40,10 +37,9 @@ pub async fn observe_move(
     members: &MemberAddRequest,
     apiservers: &ApiserverRequest,
     access: &ClusterAccess,
-) -> Result<AddObservation, ObserveError> {
-    let mut found = Box::pin(add::observe(members, access, &[])).await?;
-    found.inventory.repointing = observe(apiservers, access).await?.repointing;
-    Ok(found)
+) -> Result<(AddObservation, Repointing), ObserveError> {
+    let found = Box::pin(add::observe(members, access, &[])).await?;
+    Ok((found, observe(apiservers, access).await?))
 }
 
 /// Plans for the apiservers that use only some of the declared members. One that uses anything else,
@@ -69,7 +65,7 @@ pub(crate) async fn plan_incomplete(
     }
     Ok(repoint::plan(
         &request.planning(),
-        &observe(&request, access).await?,
+        Some(&observe(&request, access).await?),
     )?)
 }
 

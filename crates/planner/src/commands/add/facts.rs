@@ -9,7 +9,7 @@ use etcdha_model::{ClusterId, ClusterSpec, MemberSpec, NodeName, Refusal};
 
 use super::bootstrap_state::RESTART_TIMEOUT;
 use crate::Planning;
-use crate::guards::known::{not_collected, require_cluster, require_present};
+use crate::guards::known::{not_collected, require_cluster};
 use crate::request::AddRequest;
 use crate::rolling::Surroundings;
 
@@ -31,10 +31,10 @@ impl Facts {
     pub(super) fn of(
         request: &Planning<AddRequest>,
         inventory: &Inventory,
+        joining: &Joining,
     ) -> Result<Self, Refusal> {
         let (spec, view) = require_cluster(inventory)?;
-        let mut joining =
-            require_present(&inventory.joining, "the state of the new hosts")?.clone();
+        let mut joining = joining.clone();
         let mut hosts = Vec::new();
         for member in newcomers(request, spec, view) {
             let host = joining.hosts.iter().find(|host| host.name == member.name);

@@ -14,6 +14,7 @@ mod services;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use etcdha_inventory::joining::Joining;
 use etcdha_inventory::{Inventory, MemberConfig, Part};
 use etcdha_manifest::bootstrap::Bootstrap;
 use etcdha_model::etcd::ClusterView;
@@ -33,8 +34,8 @@ pub use preflight::check_service_host;
 pub(super) use preflight::try_guards;
 pub(super) use releases::check_can_join;
 
-/// The parts of the inventory that every addition needs. It also needs `Inventory::joining`, and if
-/// [`may_restart_a_pod`], what depends on the members.
+/// The parts of the inventory that every addition needs. If [`may_restart_a_pod`], it also
+/// needs what depends on the members.
 pub const NEEDS: [Part; 6] = [
     Part::Etcd,
     Part::Setups,
@@ -48,8 +49,12 @@ pub const NEEDS: [Part; 6] = [
 ///
 /// # Errors
 /// Adding members now could harm the cluster, or can't succeed.
-pub fn plan(request: &Planning<AddRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
-    let facts = Facts::of(request, inventory)?;
+pub fn plan(
+    request: &Planning<AddRequest>,
+    inventory: &Inventory,
+    joining: &Joining,
+) -> Result<Plan, Refusal> {
+    let facts = Facts::of(request, inventory, joining)?;
     let mut plan = plan::plan(request, &facts)?;
     // kubeadm's ConfigMap is updated before any restart, during which an apiserver may be away. It
     // has the endpoints of an external etcd. Stacked members are found by their pods.

@@ -2,6 +2,7 @@
 
 use etcdha_inventory::matching::{MatchBy, is_listed_as};
 use etcdha_inventory::nodes::is_node;
+use etcdha_inventory::repointing::Repointing;
 use etcdha_inventory::wiping::HostToWipe;
 use etcdha_inventory::{Fact, InstalledMember, Inventory, KubernetesView, PendingRemovals};
 use etcdha_model::etcd::{ClusterView, MemberView};
@@ -37,6 +38,15 @@ pub(crate) enum Host {
     Unreachable(String),
     /// It was reached.
     Found(InstalledMember),
+}
+
+/// What a removal needs besides the inventory. The collector finds it by [`Leaving`].
+#[derive(Clone, Debug, Default)]
+pub struct RemovalFacts {
+    /// The apiservers that use the member, if there are any.
+    pub repointing: Option<Repointing>,
+    /// The jobs and secrets on its host, if that leaves the cluster with it.
+    pub to_wipe: Option<HostToWipe>,
 }
 
 /// What the collector has to know of the member, to find the apiservers that use it.
@@ -87,9 +97,7 @@ impl Facts {
             holds_ca_key: node
                 .as_ref()
                 .is_some_and(|node| Some(&node.name) == ca_host),
-            to_wipe: node
-                .as_ref()
-                .and_then(|it| inventory.wiping.get(&it.name).cloned()),
+            to_wipe: None,
             node,
             host,
             earlier: inventory

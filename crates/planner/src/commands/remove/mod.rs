@@ -23,12 +23,12 @@ use crate::Planning;
 use crate::guards::agreement::ensure_removal_is_survived;
 use crate::request::{RemoveRequest, RepointRequest, ServerSelection};
 
-pub use facts::Leaving;
+pub use facts::{Leaving, RemovalFacts};
 
 /// The command's name in plans.
 pub const COMMAND: &str = "member remove";
 
-/// The parts of the inventory that a removal needs, besides `Inventory::repointing`.
+/// The parts of the inventory that a removal needs.
 pub const NEEDS: [Part; 6] = [
     Part::Etcd,
     Part::Setups,
@@ -42,16 +42,41 @@ pub const NEEDS: [Part; 6] = [
 ///
 /// # Errors
 /// The cluster could lose its quorum, or an apiserver would have no etcd.
-pub fn plan(request: &Planning<RemoveRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
-    let facts = Facts::of(request, inventory)?;
+pub fn plan(
+    request: &Planning<RemoveRequest>,
+    inventory: &Inventory,
+    found: &RemovalFacts,
+) -> Result<Plan, Refusal> {
+    let facts = Facts {
+        to_wipe: found.to_wipe.clone(),
+        ..Facts::of(request, inventory)?
+    };
     check(request, inventory, &facts)?;
     let repointing = if request.keep_apiservers {
         Plan::default()
     } else {
         let selection = ServerSelection::of(request.spec.topology);
-        repoint::plan(&request.with(RepointRequest::new(selection)), inventory)?
+        repoint::plan(
+            &request.with(RepointRequest::new(selection)),
+            found.repointing.as_ref(),
+        )?
     };
     Ok(plan::plan(request, &facts, repointing))
+}
+
+/// Like [`plan`], but leaves a host alone that is a member.
+///
+/// # Errors
+/// As for [`plan`].
+pub fn plan_cleaning(
+    request: &Planning<RemoveRequest>,
+    inventory: &Inventory,
+    found: &RemovalFacts,
+) -> Result<Plan, Refusal> {
+    if Leaving::find(request, inventory)?.listed.is_some() {
+        return Ok(Plan::default());
+    }
+    plan(request, inventory, found)
 }
 
 /// Applies the guards that need nothing from the member's host.

@@ -10,20 +10,22 @@ mod preflight;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use etcdha_inventory::Inventory;
+use etcdha_inventory::repointing::Repointing;
 use etcdha_model::Refusal;
 use etcdha_steps::Plan;
 
 use crate::Planning;
-use crate::guards::known::require;
 use crate::request::RepointRequest;
 
 /// Plans for the apiservers that the collector has prepared. The plan is empty if there are none.
 ///
 /// # Errors
 /// An apiserver would not work with its new etcd, or would serve different data.
-pub fn plan(request: &Planning<RepointRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
-    match require(&inventory.repointing, "which etcd the apiservers use")? {
+pub fn plan(
+    request: &Planning<RepointRequest>,
+    facts: Option<&Repointing>,
+) -> Result<Plan, Refusal> {
+    match facts {
         Some(facts) => plan::plan(request, facts),
         None => Ok(Plan::default()),
     }

@@ -537,8 +537,9 @@ fn a_move_adds_the_members_and_then_repoints_the_apiservers() {
     let members = crate::commands::tests::planning(FILE, add);
     let mut inventory = inventory(&members.spec, view(&[(1, true)]), POD);
     inventory.runs = Fact::Known(Runs::default());
-    inventory.joining = Fact::Known(empty_hosts(&members.spec, &[name(2)]));
-    inventory.repointing = Fact::Known(observed(&apiservers));
-    let plan = crate::commands::topology::plan(&members, &apiservers, &inventory).unwrap();
+    let joining = empty_hosts(&members.spec, &[name(2)]);
+    let found = observed(&apiservers);
+    let plan = crate::commands::topology::plan(&members, &apiservers, &inventory, &joining, &found)
+        .unwrap();
     insta::assert_snapshot!(format!("{}\n{}", plan.headline, lines(&plan)));
 }

@@ -12,6 +12,7 @@ pub(crate) mod tests;
 
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::moving::Moving;
+use etcdha_inventory::repointing::Repointing;
 use etcdha_inventory::{Inventory, MemberConfig, Part};
 use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, Refusal, RefusalId};
@@ -60,6 +61,7 @@ pub fn plan(
     member: &MemberSpec,
     inventory: &Inventory,
     moving: &Moving,
+    repointing: Option<&Repointing>,
 ) -> Result<Plan, Refusal> {
     let (spec, view) = require_cluster(inventory)?;
     let repoint = request.with(RepointRequest::new(ServerSelection::of(spec.topology)));
@@ -68,7 +70,7 @@ pub fn plan(
         listed: listed(spec, member, view).cloned(),
         configs: inventory.configs_of_listed_members(),
         moving: moving.clone(),
-        repointing: repoint::plan(&repoint, inventory),
+        repointing: repoint::plan(&repoint, repointing),
         surroundings: Surroundings::of(inventory, request.wait_seconds)?,
     };
     plan::plan(request, member, &facts)

@@ -6,6 +6,8 @@ use etcdha_inventory::{Fact, Inventory, Runs};
 use etcdha_model::{EtcdSpec, MemberId, MemberSpec, RefusalId, Topology};
 use etcdha_steps::{Action, JoinPart, Step};
 
+use super::membership::clusters::Cluster;
+use super::membership::commands::plan_request;
 use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_announcement, upgrade_to};
 use crate::commands::apply::order::{self, OrderRequest, Work};
 use crate::commands::apply::stage::Stage;
@@ -13,7 +15,7 @@ use crate::commands::apply::tests::{finished, join, listed, request, stock};
 use crate::commands::release::needs_snapshot;
 use crate::request::{AddRequest, RemoveRequest};
 use crate::simulator::Simulator;
-use crate::{Options, Request, commands};
+use crate::{Options, Request};
 
 const ENDPOINT: &str = "api.prod.internal:6443";
 
@@ -28,9 +30,13 @@ fn cluster(mut facts: ClusterNodes, members: &[(u64, bool)]) -> Inventory {
     inventory.node_setup = empty_setup(&spec, &facts);
     inventory.nodes = Fact::Known(facts);
     inventory.runs = Fact::Known(Runs::default());
-    inventory.repointing = Fact::Absent;
-    inventory.joining = Fact::Known(empty_hosts(&spec, &[name(2), name(3)]));
     inventory
+}
+
+/// Returns the cluster with two hosts that are free to join.
+fn with_free_hosts(inventory: Inventory) -> Cluster {
+    let joining = empty_hosts(inventory.declared.as_ref().unwrap(), &[name(2), name(3)]);
+    Simulator::with(inventory, joining)
 }
 
 fn order_request() -> OrderRequest {
@@ -50,7 +56,7 @@ fn phases(inventory: &Inventory, no_restart: bool) -> Vec<Work> {
 
 /// One run, with what it has proven so far.
 struct Run {
-    simulator: Simulator,
+    simulator: Cluster,
     /// The nodes that have reached the endpoint.
     connected: Vec<String>,
     /// The masters whose last component serves.
@@ -60,9 +66,9 @@ struct Run {
 }
 
 impl Run {
-    fn new(inventory: Inventory, steps_left: usize) -> Self {
+    fn new(simulator: Cluster, steps_left: usize) -> Self {
         Self {
-            simulator: Simulator::new(inventory),
+            simulator,
             connected: Vec::new(),
             serving: Vec::new(),
             steps_left,
@@ -76,12 +82,12 @@ impl Run {
             let plan = match work {
                 Work::Nodes(stage) => stage.plan(&request(), inventory),
                 Work::Add(add) => {
-                    commands::plan(&Request::Add(add), &Options::default(), inventory)
+                    plan_request(&Request::Add(add), &Options::default(), &self.simulator)
                 }
-                Work::Remove { who, .. } => commands::plan(
+                Work::Remove { who, .. } => plan_request(
                     &Request::Remove(RemoveRequest::new(&who)),
                     &Options::default(),
-                    inventory,
+                    &self.simulator,
                 ),
                 other => panic!("{other:?}"),
             };
@@ -158,11 +164,11 @@ fn after_a_kill_at_any_step_the_next_run_finishes_and_the_last_has_nothing_to_do
         facts.nodes[1].listed = (leftovers & 4 != 0).then(|| listed("m2", true));
         let start = cluster(facts, &[(1, true)]);
         for steps in 0.. {
-            let mut killed = Run::new(start.clone(), steps);
+            let mut killed = Run::new(with_free_hosts(start.clone()), steps);
             let is_last = killed.finishes();
-            let mut next = Run::new(killed.simulator.inventory, usize::MAX);
+            let mut next = Run::new(killed.simulator, usize::MAX);
             assert!(next.finishes());
-            let end = next.simulator.inventory;
+            let end = &next.simulator.inventory;
             let facts = end.nodes.known().unwrap();
             assert!(
                 facts
@@ -171,7 +177,10 @@ fn after_a_kill_at_any_step_the_next_run_finishes_and_the_last_has_nothing_to_do
             );
             assert!(facts.nodes.iter().all(|node| node.drained.is_empty()));
             assert_eq!(end.etcd.known().unwrap().voters().count(), 3);
-            assert!(Run::new(end, 0).finishes(), "after {steps} steps");
+            assert!(
+                Run::new(next.simulator, 0).finishes(),
+                "after {steps} steps"
+            );
             if is_last {
                 assert!(steps > 30);
                 break;
@@ -193,11 +202,11 @@ fn a_reinstalled_master_is_replaced_wherever_a_run_is_killed() {
     let lost = start.host_mut(&name(2)).unwrap();
     (lost.setup, lost.process, lost.start_file) = (Fact::Absent, Fact::Absent, Fact::Absent);
     for steps in 0.. {
-        let mut killed = Run::new(start.clone(), steps);
+        let mut killed = Run::new(with_free_hosts(start.clone()), steps);
         let is_last = killed.finishes();
-        let mut next = Run::new(killed.simulator.inventory, usize::MAX);
+        let mut next = Run::new(killed.simulator, usize::MAX);
         assert!(next.finishes());
-        let end = next.simulator.inventory;
+        let end = &next.simulator.inventory;
         let view = end.etcd.known().unwrap();
         assert_eq!(view.voters().filter(|voter| voter.is_healthy()).count(), 3);
         assert_eq!(view.members.len(), 3);
@@ -209,7 +218,10 @@ fn a_reinstalled_master_is_replaced_wherever_a_run_is_killed() {
                 .masters()
                 .all(|master| master.is_marked() && master.has_apiserver())
         );
-        assert!(Run::new(end, 0).finishes(), "after {steps} steps");
+        assert!(
+            Run::new(next.simulator, 0).finishes(),
+            "after {steps} steps"
+        );
         if is_last {
             break;
         }
@@ -309,7 +321,12 @@ fn an_absent_entry_removes_no_node_that_has_joined_after_its_removal() {
 fn one_run_changes_the_members_and_then_the_release() {
     let mut inventory = cluster(stock(), &[(1, true)]);
     let add = Request::Add(AddRequest::new(vec![name(2), name(3)]));
-    let growth = commands::plan(&add, &Options::default(), &inventory).unwrap();
+    let growth = plan_request(
+        &add,
+        &Options::default(),
+        &with_free_hosts(inventory.clone()),
+    )
+    .unwrap();
     let etcd = EtcdSpec::for_version("3.5.30".parse().unwrap());
     inventory.declared.as_mut().unwrap().etcd = etcd.clone();
     let all = phases(&inventory, false);

@@ -4,27 +4,33 @@
 use etcdha_examples::{POD, empty_hosts, inventory, name, spec_of, view};
 use etcdha_inventory::{Fact, Inventory, Runs};
 use etcdha_model::etcd::{ClusterView, EntryFlaw};
-use etcdha_model::{MemberId, RefusalId};
+use etcdha_model::{MemberId, Refusal, RefusalId};
 use etcdha_steps::{Action, Plan};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::clusters::shapes;
+use super::membership::commands::plan_request;
 use crate::examine::status::ClusterStatus;
 use crate::findings::{FindingId, lines};
 use crate::request::{AddRequest, RemoveRequest};
-use crate::simulator::predict;
-use crate::{Options, PromoteRequest, Request, commands};
+use crate::simulator::{Simulator, predict};
+use crate::{Options, PromoteRequest, Request};
 
 fn ready_for_changes(mut inventory: Inventory) -> Inventory {
     inventory.runs = Fact::Known(Runs::default());
-    inventory.repointing = Fact::Absent;
-    let spec = inventory.declared.clone().unwrap();
-    inventory.joining = Fact::Known(empty_hosts(
-        &spec,
-        &[spec.members.last().unwrap().name.clone()],
-    ));
     inventory
+}
+
+/// Plans with a last host that is free to join.
+fn plan_with(request: &Request, options: &Options, inventory: &Inventory) -> Result<Plan, Refusal> {
+    let spec = inventory.declared.as_ref().unwrap();
+    let joining = empty_hosts(spec, &[spec.members.last().unwrap().name.clone()]);
+    plan_request(
+        request,
+        options,
+        &Simulator::with(inventory.clone(), joining),
+    )
 }
 
 /// Returns the cluster as the collector leaves it, if all databases have these members of raft.
@@ -67,7 +73,7 @@ fn flaws(inventory: &Inventory) -> Vec<EntryFlaw> {
 }
 
 fn plan(request: &Request, inventory: &Inventory) -> Result<Plan, RefusalId> {
-    commands::plan(request, &Options::default(), inventory).map_err(|refusal| refusal.id)
+    plan_with(request, &Options::default(), inventory).map_err(|refusal| refusal.id)
 }
 
 /// Returns the command that `status` advises for this kind of finding, if there is such a finding.
@@ -274,7 +280,7 @@ proptest! {
         let inventory = ready_for_changes(shape.inventory());
         let removal = Request::Remove(RemoveRequest::new(name(who).as_str()));
         let options = Options { allow_quorum_risk: true, ..Options::default() };
-        let steps = commands::plan(&removal, &options, &inventory).unwrap_or_default().steps;
+        let steps = plan_with(&removal, &options, &inventory).unwrap_or_default().steps;
         let is_removed = steps.iter().any(|step| matches!(step.action, Action::RemoveMember(_)));
         let after = predict(inventory, &steps);
         let members = &after.etcd.known().unwrap().members;

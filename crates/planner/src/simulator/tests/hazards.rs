@@ -9,23 +9,24 @@ use etcdha_model::{ClusterId, ExtraArg, MemberId, Scheme};
 use etcdha_steps::{Action, Plan, Step};
 
 use super::clusters::{Flaw, Shape};
-use super::membership::clusters::{Member, inventory_of};
+use super::membership::clusters::{Cluster, Member, cluster_of};
+use super::membership::commands::plan_request;
 use super::{interrupt_everywhere, request};
-use crate::commands::{self, enable_tls};
+use crate::commands::enable_tls;
 use crate::request::{AddRequest, RemoveRequest};
-use crate::simulator::{Simulator, predict};
+use crate::simulator::predict;
 use crate::{Options, Request};
 
 const OTHER_CLUSTER: ClusterId = ClusterId(0xbad);
 
-fn healthy(voters: u64) -> Inventory {
+fn healthy(voters: u64) -> Cluster {
     let member = |id| Member {
         id,
         votes: true,
         works: true,
         is_cordoned: false,
     };
-    inventory_of(&Vec::from_iter((1..=voters).map(member)), None)
+    cluster_of(&Vec::from_iter((1..=voters).map(member)), None)
 }
 
 fn add(numbers: &[u64]) -> Request {
@@ -34,7 +35,8 @@ fn add(numbers: &[u64]) -> Request {
     Request::Add(add)
 }
 
-fn check_member_step(now: &Inventory, step: &Step) {
+fn check_member_step(cluster: &Cluster, step: &Step) {
+    let now = &cluster.inventory;
     let view = now.etcd.known().unwrap();
     let is_own = |name: &etcdha_model::NodeName| step.on == name.into();
     match &step.action {
@@ -49,13 +51,7 @@ fn check_member_step(now: &Inventory, step: &Step) {
             );
         }
         Action::WaitStarted(_) => {
-            let host = now
-                .joining
-                .known()
-                .unwrap()
-                .hosts
-                .iter()
-                .find(|host| is_own(&host.name));
+            let host = cluster.facts.hosts.iter().find(|host| is_own(&host.name));
             assert_eq!(
                 host.unwrap().data_dir,
                 DataDirState::Empty,
@@ -76,13 +72,12 @@ fn check_member_step(now: &Inventory, step: &Step) {
 }
 
 /// Returns false if the request is refused.
-fn changes_members(request: &Request, start: Inventory) -> bool {
-    let Ok(plan) = commands::plan(request, &Options::default(), &start) else {
+fn changes_members(request: &Request, mut simulator: Cluster) -> bool {
+    let Ok(plan) = plan_request(request, &Options::default(), &simulator) else {
         return false;
     };
-    let mut simulator = Simulator::new(start);
     for step in &plan.steps {
-        check_member_step(&simulator.inventory, step);
+        check_member_step(&simulator, step);
         simulator.apply(step);
     }
     let voters = simulator.inventory.etcd.known().unwrap().voters().count();
@@ -96,15 +91,18 @@ fn no_growth_ends_with_two_voters_or_uses_the_data_of_another_cluster() {
     changes_members(&add(&[2]), healthy(1));
 
     let mut occupied = healthy(1);
-    occupied.joining.known_mut().unwrap().hosts[2].data_dir = DataDirState::Member {
+    occupied.facts.hosts[2].data_dir = DataDirState::Member {
         member_id: MemberId(3),
         cluster_id: OTHER_CLUSTER,
     };
     changes_members(&add(&[2, 3]), occupied);
 
     let mut mixed = healthy(1);
-    mixed.hosts[4].installed.known_mut().unwrap().data_identity =
-        Some((MemberId(5), OTHER_CLUSTER));
+    mixed.inventory.hosts[4]
+        .installed
+        .known_mut()
+        .unwrap()
+        .data_identity = Some((MemberId(5), OTHER_CLUSTER));
     changes_members(&add(&[2, 3]), mixed);
 }
 
@@ -112,10 +110,14 @@ fn no_growth_ends_with_two_voters_or_uses_the_data_of_another_cluster() {
 fn a_removal_stops_no_member_but_the_one_that_has_left() {
     let remove = Request::Remove(RemoveRequest::new(&name(5)));
     assert!(changes_members(&remove, healthy(5)));
-    let own_cluster = healthy(5).etcd.known().unwrap().cluster_id;
+    let own_cluster = healthy(5).inventory.etcd.known().unwrap().cluster_id;
     for found in [(MemberId(5), OTHER_CLUSTER), (MemberId(4), own_cluster)] {
         let mut start = healthy(5);
-        start.hosts[4].installed.known_mut().unwrap().data_identity = Some(found);
+        start.inventory.hosts[4]
+            .installed
+            .known_mut()
+            .unwrap()
+            .data_identity = Some(found);
         changes_members(&remove, start);
     }
 }

@@ -2,17 +2,17 @@
 //!
 //! `apply`, `member update` and `etcd repoint` have such tests beside their planners.
 
-use etcdha_examples::name;
-use etcdha_inventory::{Fact, Inventory};
+use etcdha_examples::{name, only};
+use etcdha_inventory::Fact;
 use etcdha_steps::Plan;
 
 use super::certificates::clusters::{Pki, prepare_rotation};
 use super::clusters::{Flaw, Shape};
-use super::membership::clusters::{Member, inventory_of};
-use super::membership::commands::Command;
+use super::membership::clusters::{Member, cluster_of};
+use super::membership::commands::{Command, plan_request};
 use super::{KINDS, plan, request};
-use crate::commands::enable_tls;
 use crate::commands::issue::tests::issuance;
+use crate::commands::{enable_tls, remove};
 use crate::request::{CertificateRequest, Existing, RemoveRequest, RotateOptions};
 use crate::{Options, Request};
 
@@ -25,13 +25,12 @@ fn describe(title: &str, plan: &Plan) -> String {
     format!("{title}\n{}", String::from_iter(steps))
 }
 
-fn describe_request(request: Request, inventory: &Inventory) -> String {
-    let plan = plan(&request, &Options::default(), inventory).unwrap();
+fn describe_request(request: Request, plan: &Plan) -> String {
     let command = crate::Command {
         request,
         allow_quorum_risk: false,
     };
-    describe(&command.to_string(), &plan)
+    describe(&command.to_string(), plan)
 }
 
 #[test]
@@ -52,7 +51,8 @@ fn maintenance() {
             shape.releases = ["3.5.30"; 2];
         }
         let request = request(kind, &mut shape);
-        describe_request(request, &shape.inventory())
+        let plan = plan(&request, &Options::default(), &shape.inventory()).unwrap();
+        describe_request(request, &plan)
     });
     insta::assert_snapshot!(plans.join("\n"));
 }
@@ -66,7 +66,7 @@ fn members() {
             works: true,
             is_cordoned: false,
         };
-        inventory_of(&Vec::from_iter((1..=voters).map(member)), manifest)
+        cluster_of(&Vec::from_iter((1..=voters).map(member)), manifest)
     };
     let removal = Command::Remove {
         who: 1,
@@ -85,11 +85,11 @@ fn members() {
         plans.push(describe(&format!("{command:?} of {voters}"), &plan));
     }
     let mut left = cluster(4, None);
-    left.etcd.known_mut().unwrap().members.pop();
-    plans.push(describe_request(
-        Request::Clean(RemoveRequest::new(&name(4))),
-        &left,
-    ));
+    left.inventory.etcd.known_mut().unwrap().members.pop();
+    left.inventory = only(&left.inventory, &remove::NEEDS);
+    let clean = Request::Clean(RemoveRequest::new(&name(4)));
+    let plan = plan_request(&clean, &Options::default(), &left).unwrap();
+    plans.push(describe_request(clean, &plan));
     insta::assert_snapshot!(plans.join("\n"));
 }
 
@@ -104,6 +104,10 @@ fn certificates() {
         CertificateRequest::RenewCa { validity: None },
         CertificateRequest::RotateCa(RotateOptions::default()),
     ];
-    let plans = plans.map(|request| describe_request(Request::Certificates(request), &inventory));
+    let plans = plans.map(|request| {
+        let request = Request::Certificates(request);
+        let plan = plan(&request, &Options::default(), &inventory).unwrap();
+        describe_request(request, &plan)
+    });
     insta::assert_snapshot!(plans.join("\n"));
 }

@@ -11,10 +11,12 @@ use crate::commands::apply::order::{self, Work};
 use crate::commands::apply::still_used::Servers;
 use crate::commands::apply::tests::{finished, listed, request, stock};
 use crate::commands::apply::{create, hosts, reset, wipe};
+use crate::commands::remove;
+use crate::commands::remove::RemovalFacts;
 use crate::member_files::etcd_manifest;
 use crate::request::RemoveRequest;
 use crate::simulator::Simulator;
-use crate::{Options, Request, commands};
+use crate::{Options, Planning};
 
 fn removal(path: &str) -> Action {
     Action::RemoveFile(RemoveFile {
@@ -112,8 +114,14 @@ impl Run {
                         .unwrap()
                         .members
                         .push(facts.absent[0].member.clone());
-                    let remove = Request::Remove(RemoveRequest::new(&name(4)));
-                    commands::plan(&remove, &Options::default(), &with_node)?.steps
+                    let spec = with_node.declared.as_ref().unwrap();
+                    let removal =
+                        Planning::new(spec, &Options::default(), RemoveRequest::new(&name(4)));
+                    let found = RemovalFacts {
+                        repointing: None,
+                        to_wipe: now.wiping.get(&name(4)).cloned(),
+                    };
+                    remove::plan(&removal, &with_node, &found)?.steps
                 }
                 other => panic!("{other:?}"),
             };
@@ -272,7 +280,6 @@ fn with_leaving_master() -> Inventory {
         ..NodeChecks::default()
     });
     start.runs = Fact::Known(Runs::default());
-    start.repointing = Fact::Absent;
     start.wiping.insert(name(4), joined_host());
     start
 }

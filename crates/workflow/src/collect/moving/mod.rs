@@ -9,7 +9,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::tcp;
 use etcdha_inventory::moving::{MovedFiles, Moving, addresses, rewrite};
 use etcdha_inventory::repointing::Repointing;
-use etcdha_inventory::{EtcdSetup, Fact, Inventory, RestartedBy};
+use etcdha_inventory::{EtcdSetup, Inventory, RestartedBy};
 use etcdha_manifest::readdress_service;
 use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{Host, MemberSpec};
@@ -32,6 +32,8 @@ use crate::{ObserveError, certs};
 pub struct UpdateObservation {
     pub inventory: Inventory,
     pub moving: Moving,
+    /// The apiservers that have to follow the member, if there are any.
+    pub repointing: Option<Repointing>,
     /// The CA, if its key can be used.
     pub authority: Option<CertificateAuthority>,
     /// Access to the cluster that works both before and after the move.
@@ -49,7 +51,7 @@ pub async fn observe(
     let known = [access.endpoints.clone(), former_urls(spec, member)].concat();
     let known = access.with_endpoints(known);
     let sources = Sources::for_change(Purpose::Change, request, &known);
-    let mut inventory = collect(sources, &update::NEEDS).with_etcd()?;
+    let inventory = collect(sources, &update::NEEDS).with_etcd()?;
     let view = require_cluster(&inventory)?.1.clone();
     identity::ensure_running(spec, [member])?;
     let passphrase = request.passphrase.as_deref().map(String::as_str);
@@ -91,10 +93,10 @@ pub async fn observe(
             .and_then(|signer| signer.fallback_node.clone()),
     };
     let repointing = Box::pin(apiservers(request, member, kubeadm_address_moves, &live)).await?;
-    inventory.repointing = repointing.map_or(Fact::Absent, Fact::Known);
     Ok(UpdateObservation {
         inventory,
         moving,
+        repointing,
         authority: signer.ok().map(|signer| signer.authority),
         access: access.with_endpoints(endpoints),
     })

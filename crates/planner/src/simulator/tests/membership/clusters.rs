@@ -3,14 +3,15 @@
 use std::sync::LazyLock;
 
 use etcdha_examples::{POD, empty_hosts, first_member, inventory, name, spec_of, view, with_nodes};
-use etcdha_inventory::joining::{CaFileState, PortState};
-use etcdha_inventory::{Fact, InstalledMember, Inventory, MemberConfig, PairState, Runs};
+use etcdha_inventory::joining::{CaFileState, Joining, PortState};
+use etcdha_inventory::{Fact, InstalledMember, MemberConfig, PairState, Runs};
 use etcdha_model::host::DataDirState;
 use etcdha_model::kubernetes::NodeState;
 use etcdha_model::{ClusterSpec, MemberId};
 use etcdha_steps::{FileExpectation, Supervisor};
 
 use crate::member_files::etcd_manifest;
+use crate::simulator::Simulator;
 
 /// The hosts in the cluster file: seven voters, a learner, and one that is always free.
 const HOSTS: u64 = 9;
@@ -28,8 +29,11 @@ pub(crate) struct Member {
     pub(crate) is_cordoned: bool,
 }
 
+/// A cluster, with the hosts that could join it.
+pub(crate) type Cluster = Simulator<Joining>;
+
 /// Returns a cluster of these members whose hosts give no reason for a refusal.
-pub(crate) fn inventory_of(members: &[Member], manifest: Option<&str>) -> Inventory {
+pub(crate) fn cluster_of(members: &[Member], manifest: Option<&str>) -> Cluster {
     let spec = SPEC.clone();
     let states: Vec<_> = members
         .iter()
@@ -50,7 +54,6 @@ pub(crate) fn inventory_of(members: &[Member], manifest: Option<&str>) -> Invent
             .collect(),
     );
     inventory.runs = Fact::Known(Runs::default());
-    inventory.repointing = Fact::Absent;
     let mut joining = empty_hosts(&spec, &Vec::from_iter((1..=HOSTS).map(name)));
     for ((number, host), free) in (1..).zip(&mut inventory.hosts).zip(&mut joining.hosts) {
         let is_member = members.iter().any(|member| member.id == number);
@@ -85,8 +88,7 @@ pub(crate) fn inventory_of(members: &[Member], manifest: Option<&str>) -> Invent
             free.ca_file = CaFileState::Trusted;
         }
     }
-    inventory.joining = Fact::Known(joining);
     // As after `kubeadm init`, m1 could bootstrap a second cluster, so a growth restarts it.
     inventory.hosts[0].next_start = Fact::Known(FIRST_MEMBER.clone());
-    inventory
+    Simulator::with(inventory, joining)
 }

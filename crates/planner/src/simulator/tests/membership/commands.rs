@@ -5,11 +5,14 @@ use etcdha_inventory::Inventory;
 use etcdha_model::{NodeName, Refusal};
 use etcdha_steps::{Action, Plan, Step};
 
+use super::clusters::Cluster;
 use super::view;
+use crate::commands::remove;
+use crate::commands::remove::RemovalFacts;
 use crate::commands::{self, enable_tls, replace, roles, update};
 use crate::request::{AddRequest, RemoveRequest};
 use crate::rolling::Surroundings;
-use crate::{Options, PromoteRequest, Request};
+use crate::{Options, Planning, PromoteRequest, Request};
 
 /// A command. Hosts are given by their numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,14 +48,15 @@ impl Command {
     }
 
     /// If only the restart of m1 is left, and a node is cordoned, this follows the refusal's advice.
-    pub(crate) fn plan(self, inventory: &Inventory) -> Result<Plan, Refusal> {
-        match self.plan_with(inventory, false) {
-            Err(refusal) if refusal.fix.contains("--no-restart") => self.plan_with(inventory, true),
+    pub(crate) fn plan(self, cluster: &Cluster) -> Result<Plan, Refusal> {
+        match self.plan_with(cluster, false) {
+            Err(refusal) if refusal.fix.contains("--no-restart") => self.plan_with(cluster, true),
             planned => planned,
         }
     }
 
-    fn plan_with(self, inventory: &Inventory, no_restart: bool) -> Result<Plan, Refusal> {
+    fn plan_with(self, cluster: &Cluster, no_restart: bool) -> Result<Plan, Refusal> {
+        let inventory = &cluster.inventory;
         let mut options = Options::default();
         let mut addition = AddRequest::new(Vec::new());
         addition.allow_two = true;
@@ -83,7 +87,7 @@ impl Command {
                 let nodes = (&name(who), &name(with));
                 let phases =
                     replace::phases(inventory, nodes, &addition, &RemoveRequest::default())?;
-                return commands::plan_phases(&phases, &options, inventory);
+                return plan_phases(&phases, &options, cluster);
             }
             Self::Grow(voters) => {
                 let missing = voters.saturating_sub(view(inventory).voters().count());
@@ -112,7 +116,7 @@ impl Command {
             Self::RestartAll => Request::Restart { names: Vec::new() },
             Self::EnableTls => return enable_tls::tests::enable_tls(inventory, false),
         };
-        commands::plan(&request, &options, inventory)
+        plan_request(&request, &options, cluster)
     }
 
     /// Adds what a later run reads from the receipt of a replacement.
@@ -144,6 +148,44 @@ impl Command {
         };
         assert!(is_done, "{view:?}");
     }
+}
+
+/// Gives a request to its planner, for a cluster in which no apiserver has to be repointed.
+pub(crate) fn plan_request(
+    request: &Request,
+    options: &Options,
+    cluster: &Cluster,
+) -> Result<Plan, Refusal> {
+    let inventory = &cluster.inventory;
+    let spec = inventory.declared.as_ref().unwrap();
+    let removal = |request: &RemoveRequest| Planning::new(spec, options, request.clone());
+    let found = RemovalFacts::default();
+    match request {
+        Request::Add(request) => {
+            let request = Planning::new(spec, options, request.clone());
+            commands::add::plan(&request, inventory, &cluster.facts)
+        }
+        Request::Remove(request) => remove::plan(&removal(request), inventory, &found),
+        Request::Clean(request) => remove::plan_cleaning(&removal(request), inventory, &found),
+        Request::Replace { old, new } => plan_phases(
+            &commands::replacement(inventory, old, new)?,
+            options,
+            cluster,
+        ),
+        _ => commands::plan(request, options, inventory),
+    }
+}
+
+/// Plans each phase on the cluster that the phases before it are predicted to leave.
+fn plan_phases(phases: &[Request], options: &Options, cluster: &Cluster) -> Result<Plan, Refusal> {
+    let mut joined = Plan::default();
+    let mut cluster = cluster.clone();
+    for phase in phases {
+        let planned = plan_request(phase, options, &cluster)?;
+        planned.steps.iter().for_each(|step| cluster.apply(step));
+        joined.append_phase(planned);
+    }
+    Ok(joined)
 }
 
 fn plan_update(inventory: &Inventory, who: &NodeName, allow_risk: bool) -> Result<Plan, Refusal> {

@@ -15,12 +15,11 @@ use etcdha_steps::{Action, Plan, Step, Target};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
-use self::clusters::{Member, inventory_of};
-use self::commands::Command;
+use self::clusters::{Cluster, Member, cluster_of};
+use self::commands::{Command, plan_request};
 use crate::commands::enable_tls::tests::POD as PLAIN_POD;
 use crate::examine::doctor::Examination;
 use crate::findings::FindingId;
-use crate::simulator::Simulator;
 use crate::{Options, Request};
 
 /// Most cases are refused, so this takes more of them than other property tests.
@@ -83,7 +82,7 @@ fn tolerance(inventory: &Inventory, after_maintenance: bool) -> Option<usize> {
 struct Simulation<'a> {
     command: Command,
     before: &'a Inventory,
-    now: Simulator,
+    now: Cluster,
 }
 
 impl Simulation<'_> {
@@ -174,17 +173,17 @@ impl Simulation<'_> {
     /// Kills the run here, and runs the command again until it has nothing left to do.
     fn kill_and_run_again(mut self, after: &Step) {
         self.now.settle();
-        let rest = self.command.plan(&self.now.inventory);
+        let rest = self.command.plan(&self.now);
         let rest = rest.unwrap_or_else(|refusal| panic!("after {}: {refusal:?}", after.action));
         if self.apply_all(&rest) {
             self.command.check_end(&self.now.inventory);
             // A restart that a cordoned node has postponed is left for the next run.
             let is_postponed = |note: &String| note.starts_with("The restart is postponed");
             if rest.notes.iter().any(is_postponed) {
-                let restart = self.command.plan(&self.now.inventory).unwrap();
+                let restart = self.command.plan(&self.now).unwrap();
                 assert!(self.apply_all(&restart));
             }
-            let last = self.command.plan(&self.now.inventory).unwrap();
+            let last = self.command.plan(&self.now).unwrap();
             assert!(last.is_empty(), "after {}: {:?}", after.action, last.steps);
         }
     }
@@ -208,7 +207,7 @@ fn no_plan_loses_the_quorum_whoever_fails_next_and_wherever_it_is_killed() {
         ..ProptestConfig::with_cases(count.min(MOST_CASES))
     });
     let result = runner.run(&cases(), |(members, command)| {
-        let before = inventory_of(
+        let before = cluster_of(
             &members,
             (command == Command::EnableTls).then_some(PLAIN_POD),
         );
@@ -227,11 +226,10 @@ fn no_plan_loses_the_quorum_whoever_fails_next_and_wherever_it_is_killed() {
             .or_default();
         let is_killed = command.changes_members() && tally.plans.is_multiple_of(KILL_EVERY);
         tally.plans += 1;
-        let now = Simulator::new(before.clone());
         let mut simulation = Simulation {
             command,
-            before: &before,
-            now,
+            before: &before.inventory,
+            now: before.clone(),
         };
         for step in &plan.steps {
             if !simulation.apply(step) {
@@ -287,7 +285,8 @@ fn an_advised_change_of_the_members_is_not_refused_unless_the_advice_says_what_c
         if tried.replace(tried.get() + 1) >= 150 && expected.is_subset(&planned.borrow()) {
             return Ok(());
         }
-        let mut inventory = inventory_of(&members, None);
+        let mut cluster = cluster_of(&members, None);
+        let inventory = &mut cluster.inventory;
         // A member that is down has lost its data, and one host of the cluster file has not joined.
         for (member, host) in members
             .iter()
@@ -301,7 +300,7 @@ fn an_advised_change_of_the_members_is_not_refused_unless_the_advice_says_what_c
         let spec = inventory.declared.as_mut().unwrap();
         spec.members.truncate(members.len() + 1);
         let spec = spec.clone();
-        for finding in Examination::of(&inventory, &spec, &[]).findings {
+        for finding in Examination::of(&cluster.inventory, &spec, &[]).findings {
             let fix = finding.fix.clone().unwrap_or_default();
             let is_for_later = fix
                 .obstacles
@@ -321,8 +320,7 @@ fn an_advised_change_of_the_members_is_not_refused_unless_the_advice_says_what_c
                 Request::Add(_) | Request::Remove(_) | Request::Replace { .. } => {}
                 _ => continue,
             }
-            let refusal =
-                crate::commands::plan(&command.request, &Options::default(), &inventory).err();
+            let refusal = plan_request(&command.request, &Options::default(), &cluster).err();
             // A cordoned node postpones the restart, and the refusal says so.
             assert!(
                 refusal
