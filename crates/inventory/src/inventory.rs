@@ -11,12 +11,11 @@ use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, Revisio
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::certificate_files::{CertificateUse, RotationState};
 use crate::control_plane::ControlPlaneFacts;
 use crate::host_check::NodeCheckReport;
 use crate::host_files::HostFiles;
 use crate::issuance::Issuance;
-use crate::keys::{KeyFacts, RetiredCas};
+use crate::keys::RetiredCas;
 use crate::matching::node_of_member;
 use crate::node_setup::NodeSetup;
 use crate::nodes::NewCluster;
@@ -75,13 +74,6 @@ pub struct Inventory {
     pub ca_host: Fact<NodeName>,
     #[serde(skip)]
     pub issuance: Fact<Issuance>,
-    #[serde(skip)]
-    pub certificate_use: Fact<CertificateUse>,
-    /// The rotation that is under way, or the one that is prepared for the request.
-    #[serde(skip)]
-    pub rotation_state: Fact<RotationState>,
-    #[serde(skip)]
-    pub keys: Fact<KeyFacts>,
     #[serde(skip)]
     pub nodes: Fact<ClusterNodes>,
     #[serde(skip)]

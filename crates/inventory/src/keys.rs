@@ -14,7 +14,17 @@ use etcdha_steps::certificate_file::Chain;
 use etcdha_steps::key_rotation::RotationRecord;
 use serde::{Deserialize, Serialize};
 
+use crate::certificate_files::{CertificateUse, RotationState};
 use crate::restoring::FoundEncryption;
+
+/// What a rotation is planned from, besides the inventory.
+#[derive(Clone, Debug)]
+pub struct RotationFacts {
+    pub certificates: CertificateUse,
+    pub keys: KeyFacts,
+    /// The rotation of etcd's CA, as long as that is due.
+    pub etcd_ca: Option<RotationState>,
+}
 
 /// What `certs rotate` has to know besides the certificates. It is never saved.
 #[derive(Clone, Debug, Default)]

@@ -1,45 +1,14 @@
-//! Hands each request about certificates to its planner, and tries its guards for a report.
+//! Tries the guards of each request about certificates, for a report.
 
 use etcdha_inventory::{Expiry, Inventory};
 use etcdha_model::{NodeName, Refusal, RefusalId};
 use etcdha_pki::check::WARN_DAYS;
-use etcdha_steps::Plan;
 
-use super::cert_lifetime::{Renewal, keys, renew, rotate};
-use super::{issue, planning, try_restarts};
+use super::try_restarts;
 use crate::Options;
-use crate::guards::known::{ensure_reached, require_present};
+use crate::guards::known::ensure_reached;
 use crate::guards::rotation::ensure_no_rotation;
 use crate::request::CertificateRequest;
-
-pub(super) fn plan(
-    request: &CertificateRequest,
-    options: &Options,
-    inventory: &Inventory,
-) -> Result<Plan, Refusal> {
-    let renewal = || Renewal::of(inventory, options);
-    match request {
-        CertificateRequest::Issue { request, .. } => {
-            if request.existing.only_renews() {
-                ensure_no_rotation(inventory)?;
-            }
-            let facts = require_present(&inventory.issuance, "the state of the certificates")?;
-            issue::plan(&planning(inventory, options, request)?, facts)
-        }
-        CertificateRequest::RenewAll { names, within } => {
-            Ok(renew::plan_all(&renewal()?, names, *within)?.plan)
-        }
-        CertificateRequest::RenewCa { validity } => {
-            Ok(renew::plan_authorities(&renewal()?, *validity)?.plan)
-        }
-        CertificateRequest::RotateCa(rotation) => Ok(rotate::plan(&renewal()?, *rotation)?.plan),
-        CertificateRequest::RotateKeys(request) => {
-            let mut course = keys::Course::of(inventory, options, request.options)?;
-            Ok(course.plan(inventory, options)?.0)
-        }
-        CertificateRequest::RepairRotation => keys::repair::plan(&renewal()?),
-    }
-}
 
 /// A report loads no keys, so this judges by whether they exist. It passes over what the report has
 /// not collected.

@@ -105,7 +105,6 @@ pub fn plan(request: &Request, options: &Options, inventory: &Inventory) -> Resu
         Request::Defragment { names, always } => defrag::plan(&cluster()?, names, *always),
         Request::EndNospace => defrag::plan_nospace(&cluster()?),
         Request::Compact(compaction) => compact::plan(inventory, *compaction),
-        Request::Certificates(request) => certificates::plan(request, options, inventory),
         Request::Disarm => alarm::plan(inventory),
         Request::Repair(request) => repair::plan(request, options, inventory),
         Request::Add(_)
@@ -113,6 +112,7 @@ pub fn plan(request: &Request, options: &Options, inventory: &Inventory) -> Resu
         | Request::Clean(_)
         | Request::Replace { .. }
         | Request::Repoint(_)
+        | Request::Certificates(_)
         | Request::Workflow(_)
         | Request::Query(_)
         | Request::Snapshot(_)

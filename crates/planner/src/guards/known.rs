@@ -28,6 +28,11 @@ pub(crate) fn not_collected(what: impl Display) -> Refusal {
     unknown(&what, &Unknown::NotCollected)
 }
 
+/// Returns the refusal for a fact that the command has tried to read in vain.
+pub fn unreadable(what: impl Display, why: String) -> Refusal {
+    unknown(&what, &Unknown::Unreadable(why))
+}
+
 fn unknown(what: &dyn Display, why: &Unknown) -> Refusal {
     let fix = match why {
         Unknown::Unreadable(_) => "restore the access to it, then run this again",

@@ -2,18 +2,43 @@
 
 use std::net::IpAddr;
 
+use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD};
 use etcdha_inventory::issuance::CaState;
+use etcdha_inventory::keys::{KeyFacts, RotationFacts};
 use etcdha_inventory::{Fact, Inventory, PairState};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_steps::certificate_file::replace_ca;
 use etcdha_steps::key_rotation::{RotationRecord, RotationStage};
 use etcdha_steps::{
-    CopyFromMaster, InstallCa, InstallKey, LeafIssue, MakeLeaves, RecordPart, RecordRotation,
-    ReplaceCertificates, StoreCa, StorePart,
+    Action, CopyFromMaster, InstallCa, InstallKey, LeafIssue, MakeLeaves, RecordPart,
+    RecordRotation, ReplaceCertificates, Step, StoreCa, StorePart,
 };
 
 use super::services::add_file;
+use super::{CommandFacts, node_of};
+
+impl CommandFacts for RotationFacts {
+    fn follow(&mut self, step: &Step, inventory: &mut Inventory) {
+        let node = node_of(step);
+        let (on, found) = (node.as_ref(), &mut self.certificates);
+        match &step.action {
+            Action::StoreCa(store) => store_ca(inventory, self, store),
+            Action::RecordRotation(record) => record_rotation(&mut self.keys, on, record),
+            Action::CopyFromMaster(copy) => copy_record(&mut self.keys, on, copy),
+            Action::InstallKey(install) => install_key(found, &self.keys, on, install),
+            Action::ReplaceCertificates(replace) => replace_files(found, on, replace),
+            Action::RestartProgram(restart) => restart_program(found, on, &restart.program),
+            Action::RestartMember(restart) => {
+                restart_program(found, on, ETCD);
+                if restart.apiserver.is_some() {
+                    restart_program(found, on, APISERVER);
+                }
+            }
+            _ => {}
+        }
+    }
+}
 
 pub(super) fn make_ca(inventory: &mut Inventory) {
     if let Some(issuance) = inventory.issuance.known_mut() {
@@ -59,8 +84,8 @@ pub(super) fn install_ca(inventory: &mut Inventory, install: &InstallCa) {
     }
 }
 
-pub(super) fn store_ca(inventory: &mut Inventory, store: &StoreCa) {
-    let Some(state) = inventory.rotation_state.known_mut() else {
+fn store_ca(inventory: &mut Inventory, facts: &mut RotationFacts, store: &StoreCa) {
+    let Some(state) = &mut facts.etcd_ca else {
         return;
     };
     match store.part {
@@ -69,30 +94,20 @@ pub(super) fn store_ca(inventory: &mut Inventory, store: &StoreCa) {
             inventory.rotation = Fact::Known(store.path.display().to_string());
         }
         StorePart::Install { .. } => {
-            if let Some(found) = inventory.certificate_use.known_mut() {
-                found
-                    .authorities
-                    .retain(|authority| !authority.is_subject_of(&state.old));
-                found.authorities.push(state.authority.clone());
-            }
+            let authorities = &mut facts.certificates.authorities;
+            authorities.retain(|authority| !authority.is_subject_of(&state.old));
+            authorities.push(state.authority.clone());
         }
         StorePart::End => {
             inventory.rotation = Fact::Absent;
-            inventory.rotation_state = Fact::NotCollected;
+            facts.etcd_ca = None;
         }
     }
 }
 
 /// A stage counts as done with the record of the last master.
-pub(super) fn record_rotation(
-    inventory: &mut Inventory,
-    node: Option<&NodeName>,
-    record: &RecordRotation,
-) {
-    let Some((facts, node)) = inventory.keys.known_mut().zip(node) else {
-        return;
-    };
-    let Some(rotation) = &mut facts.rotation else {
+fn record_rotation(facts: &mut KeyFacts, node: Option<&NodeName>, record: &RecordRotation) {
+    let Some((rotation, node)) = facts.rotation.as_mut().zip(node) else {
         return;
     };
     match &record.part {
@@ -110,15 +125,8 @@ pub(super) fn record_rotation(
     }
 }
 
-pub(super) fn copy_record(
-    inventory: &mut Inventory,
-    node: Option<&NodeName>,
-    copy: &CopyFromMaster,
-) {
-    let rotation = inventory
-        .keys
-        .known_mut()
-        .and_then(|facts| facts.rotation.as_mut());
+fn copy_record(facts: &mut KeyFacts, node: Option<&NodeName>, copy: &CopyFromMaster) {
+    let rotation = facts.rotation.as_mut();
     if let Some(rotation) = rotation.filter(|_| {
         copy.paths
             .iter()
@@ -129,19 +137,15 @@ pub(super) fn copy_record(
 }
 
 /// No plan depends on the contents of the files with the other keys.
-pub(super) fn install_key(
-    inventory: &mut Inventory,
+fn install_key(
+    found: &mut CertificateUse,
+    facts: &KeyFacts,
     node: Option<&NodeName>,
     install: &InstallKey,
 ) {
-    let rotation = inventory
-        .keys
-        .known()
-        .and_then(|facts| facts.rotation.as_ref());
+    let rotation = facts.rotation.as_ref();
     let ca = rotation.and_then(|rotation| rotation.authorities.get(&install.key));
-    let (Some(ca), Some(found), RotationStage::Retire) =
-        (ca, inventory.certificate_use.known_mut(), install.stage)
-    else {
+    let (Some(ca), RotationStage::Retire) = (ca, install.stage) else {
         return;
     };
     let path = install.directory.join(format!("{}.crt", install.key));
@@ -155,12 +159,12 @@ pub(super) fn install_key(
         .for_each(|bundle| replace_ca(bundle, &ca.old, &ca.new));
 }
 
-pub(super) fn replace_files(
-    inventory: &mut Inventory,
+fn replace_files(
+    found: &mut CertificateUse,
     node: Option<&NodeName>,
     replace: &ReplaceCertificates,
 ) {
-    let Some((found, node)) = inventory.certificate_use.known_mut().zip(node) else {
+    let Some(node) = node else {
         return;
     };
     // A step from a receipt has lost its certificates.
@@ -180,8 +184,8 @@ pub(super) fn replace_files(
     }
 }
 
-pub(super) fn restart_program(inventory: &mut Inventory, node: Option<&NodeName>, name: &str) {
-    let Some((found, node)) = inventory.certificate_use.known_mut().zip(node) else {
+fn restart_program(found: &mut CertificateUse, node: Option<&NodeName>, name: &str) {
+    let Some(node) = node else {
         return;
     };
     for ((on, own_name), program) in &mut found.programs {

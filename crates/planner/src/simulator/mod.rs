@@ -26,7 +26,6 @@ mod services;
 pub(crate) mod tests;
 mod wiping;
 
-use etcdha_inventory::certificate_files::{APISERVER, ETCD};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, EtcdVersion, NodeName};
@@ -109,15 +108,6 @@ impl<F: CommandFacts> Simulator<F> {
             Action::MakeCa(_) => certificates::make_ca(inventory),
             Action::MakeLeaves(make) => certificates::make_leaves(inventory, make),
             Action::InstallCa(install) => certificates::install_ca(inventory, install),
-            Action::StoreCa(store) => certificates::store_ca(inventory, store),
-            Action::RecordRotation(record) => certificates::record_rotation(inventory, on, record),
-            Action::InstallKey(install) => certificates::install_key(inventory, on, install),
-            Action::ReplaceCertificates(replace) => {
-                certificates::replace_files(inventory, on, replace);
-            }
-            Action::RestartProgram(restart) => {
-                certificates::restart_program(inventory, on, &restart.program);
-            }
             Action::WriteFile(file) if step.on == Target::Operator => {
                 files::write_cluster_file(inventory, file);
                 disks::write(inventory, &step.on, &file.path, file.contents.as_bytes());
@@ -161,13 +151,7 @@ impl<F: CommandFacts> Simulator<F> {
             Action::EnableDowngrade(downgrade) => {
                 members::enable_downgrade(inventory, &downgrade.release);
             }
-            Action::RestartMember(restart) => {
-                certificates::restart_program(inventory, on, ETCD);
-                if restart.apiserver.is_some() {
-                    certificates::restart_program(inventory, on, APISERVER);
-                }
-                self.restart(node, restart);
-            }
+            Action::RestartMember(restart) => self.restart(node, restart),
             Action::WaitRestarted(_)
             | Action::WaitPublished(_)
             | Action::WaitTls(_)
@@ -203,7 +187,6 @@ impl<F: CommandFacts> Simulator<F> {
                 nodes::copy_shared_files(inventory, on);
                 disks::copy(inventory, &step.on, copy);
                 components::copy_key(inventory, on, copy);
-                certificates::copy_record(inventory, on, copy);
             }
             Action::KubeadmJoin(join) if join.part == JoinPart::Node => {
                 nodes::join(inventory, on, true);
@@ -224,6 +207,11 @@ impl<F: CommandFacts> Simulator<F> {
             }
             Action::DeleteTokens(_) => nodes::delete_tokens(inventory),
             Action::SetService(set) => rebuilding::set_running(inventory, on, set.runs),
+            // These change only the facts about certificates and keys.
+            Action::StoreCa(_)
+            | Action::RecordRotation(_)
+            | Action::InstallKey(_)
+            | Action::ReplaceCertificates(_) => {}
             // These change only the facts of a restore.
             Action::StageData(_)
             | Action::StopPod(_)
@@ -248,8 +236,11 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::ChangeKernel(_)
             | Action::InstallService(_)
             | Action::ReloadService(_) => {}
-            // These change only what `health` has applied above.
-            Action::ResumeProgram(_) | Action::ReviveService(_) | Action::GiveFiles(_) => {}
+            // These change only what `health` has applied above, and the facts of commands.
+            Action::RestartProgram(_)
+            | Action::ResumeProgram(_)
+            | Action::ReviveService(_)
+            | Action::GiveFiles(_) => {}
             // These only wait or check.
             Action::WaitFrontend(_)
             | Action::WaitStopped(_)

@@ -36,34 +36,36 @@ use crate::{Cluster, ObserveError};
 
 pub use observe::observe;
 
-/// Returns an inventory with the certificates, and without the members.
+/// Returns an inventory from the time of `found`, without the members.
 fn inventory_of(request: &RollingRequest, found: &CertificateUse) -> Inventory {
     let mut inventory = Inventory::new(Some(request.spec.spec.clone()), found.now);
     inventory.rotation = rotation_fact(&request.spec);
-    inventory.certificate_use = Fact::Known(CertificateUse {
+    inventory
+}
+
+/// Returns the certificates with the kubeconfig of this request.
+fn with_kubeconfig(request: &RollingRequest, found: &CertificateUse) -> CertificateUse {
+    CertificateUse {
         kubeconfig: request.kubeconfig.clone(),
         ..found.clone()
-    });
-    inventory
+    }
 }
 
 /// Plans, and does so again with the members if the planner turns out to need them.
 async fn plan_with_members<T>(
     request: &RollingRequest,
     mut inventory: Inventory,
+    found: &CertificateUse,
     access: &ClusterAccess,
     plan: impl Fn(&Renewal<'_>) -> Result<T, Stop>,
 ) -> Result<T, ObserveError> {
+    let found = with_kubeconfig(request, found);
     loop {
-        match plan(&Renewal::of(&inventory, &request.options())?) {
+        match plan(&Renewal::of(&inventory, &found, &request.options())?) {
             Ok(planned) => return Ok(planned),
             Err(Stop::Refused(refusal)) => return Err(refusal.into()),
             Err(Stop::NeedsMembers) => {
-                inventory = Inventory {
-                    certificate_use: inventory.certificate_use,
-                    rotation_state: inventory.rotation_state,
-                    ..Box::pin(maintenance::observe(request, access)).await?
-                };
+                inventory = Box::pin(maintenance::observe(request, access)).await?;
             }
         }
     }
@@ -93,7 +95,7 @@ pub async fn renew_all(
         ..found.clone()
     };
     let plan = |renewal: &Renewal<'_>| renew::plan_all(renewal, nodes, within);
-    plan_with_members(request, inventory_of(request, found), access, plan).await
+    plan_with_members(request, inventory_of(request, found), found, access, plan).await
 }
 
 /// Plans `certs renew-ca`.
@@ -111,7 +113,7 @@ pub async fn renew_authorities(
         ..found.clone()
     };
     let plan = |renewal: &Renewal<'_>| renew::plan_authorities(renewal, validity);
-    plan_with_members(request, inventory_of(request, found), access, plan).await
+    plan_with_members(request, inventory_of(request, found), found, access, plan).await
 }
 
 /// Plans the next part of `certs rotate etcd-ca`. Returns the access that works during all its steps, too.
@@ -126,31 +128,30 @@ pub async fn rotate(
     access: &ClusterAccess,
 ) -> Result<(Planned, ClusterAccess), ObserveError> {
     let spec = &request.spec;
-    let mut inventory = inventory_of(request, found);
+    let inventory = inventory_of(request, found);
     // No key is made for a rotation that can't begin.
-    ensure_intact(&Renewal::of(&inventory, &request.options())?)?;
+    ensure_intact(&Renewal::of(&inventory, found, &request.options())?)?;
     let rotation = Rotation::open(spec, found, options.for_peers, passphrase)?;
-    add_etcd_rotation(spec, rotation, found, access, &mut inventory)?;
-    let plan = |renewal: &Renewal<'_>| rotate::plan(renewal, options);
-    let planned = plan_with_members(request, inventory.clone(), access, plan).await?;
-    let access = access_during_rotation(access, &inventory, planned.own_chain.as_ref());
+    let mut certificates = found.clone();
+    let state = prepare_etcd_rotation(spec, rotation, found, access, &mut certificates)?;
+    let plan = |renewal: &Renewal<'_>| rotate::plan(renewal, &state, options);
+    let planned = plan_with_members(request, inventory, &certificates, access, plan).await?;
+    let access = access_during_rotation(access, Some(&state), planned.own_chain.as_ref());
     Ok((planned, access))
 }
 
-/// Adds the state of a rotation of etcd's CA to an inventory, and new keys for the old leaves.
-fn add_etcd_rotation(
+/// Returns the state of a rotation of etcd's CA, and adds new keys for the old leaves to `certificates`.
+fn prepare_etcd_rotation(
     spec: &Cluster,
     rotation: Rotation<'_>,
     found: &CertificateUse,
     access: &ClusterAccess,
-    inventory: &mut Inventory,
-) -> Result<(), ObserveError> {
+    certificates: &mut CertificateUse,
+) -> Result<RotationState, ObserveError> {
     let KeySteps { begin, install } = rotation.key_steps(spec, found)?;
-    if let Some(certificates) = inventory.certificate_use.known_mut() {
-        leaf_keys::add(spec, certificates, &rotation.old)?;
-    }
+    leaf_keys::add(spec, certificates, &rotation.old)?;
     let identity = access.tls.as_ref().and_then(|tls| tls.identity.as_ref());
-    inventory.rotation_state = Fact::Known(RotationState {
+    Ok(RotationState {
         begin,
         install,
         end: rotation.end(),
@@ -162,18 +163,17 @@ fn add_etcd_rotation(
         new: rotation.new,
         old: rotation.old,
         old_leaves: rotation.old_leaves,
-    });
-    Ok(())
+    })
 }
 
 /// Returns an access that trusts both of etcd's CAs, and presents `own_chain` if there is one.
 fn access_during_rotation(
     access: &ClusterAccess,
-    inventory: &Inventory,
+    rotation: Option<&RotationState>,
     own_chain: Option<&Chain>,
 ) -> ClusterAccess {
     let mut access = access.clone();
-    if let Some((tls, rotation)) = access.tls.as_mut().zip(inventory.rotation_state.known()) {
+    if let Some((tls, rotation)) = access.tls.as_mut().zip(rotation) {
         let both = pem(&[rotation.new.clone(), rotation.old.clone()]);
         tls.ca = [both.as_bytes(), &tls.ca].concat();
         if let Some(((file, _), chain)) = tls.identity.as_mut().zip(own_chain) {

@@ -65,7 +65,8 @@ pub async fn enforce(
 ) -> Result<Plan, ObserveError> {
     let revoked = revoked_by(observation);
     let plan = |renewal: &Renewal<'_>| revoke::plan(renewal, &revoked);
-    let mut plan = plan_with_members(request, inventory_of(request, found), access, plan).await?;
+    let inventory = inventory_of(request, found);
+    let mut plan = plan_with_members(request, inventory, found, access, plan).await?;
     let flags = revoked.undeclared_flags(&request.spec, &found.stored);
     plan.steps.splice(0..0, declaration(file, flags)?);
     Ok(plan)

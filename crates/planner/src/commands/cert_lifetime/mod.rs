@@ -34,7 +34,7 @@ use etcdha_inventory::certificate_files::CertificateUse;
 use etcdha_model::{ClusterSpec, Refusal, RefusalId, advice};
 
 use crate::Options;
-use crate::guards::known::{not_collected, require_present};
+use crate::guards::known::not_collected;
 use crate::request::CertificateRequest;
 
 pub use preflight::ensure_usable;
@@ -51,9 +51,12 @@ pub struct Renewal<'a> {
 impl<'a> Renewal<'a> {
     /// # Errors
     /// A clock is wrong, a file is damaged, or nothing can be restarted on a host.
-    pub fn of(inventory: &'a Inventory, options: &Options) -> Result<Self, Refusal> {
+    pub fn of(
+        inventory: &'a Inventory,
+        found: &'a CertificateUse,
+        options: &Options,
+    ) -> Result<Self, Refusal> {
         let declared = inventory.declared.as_ref();
-        let found = require_present(&inventory.certificate_use, "the use of the certificates")?;
         ensure_usable(found)?;
         Ok(Self {
             spec: declared.ok_or_else(|| not_collected("the cluster file"))?,

@@ -22,7 +22,6 @@ use super::applications::handovers;
 use super::draft::{Draft, Successors, is_leaf_of, same_lifetime};
 use super::rotated_ca::has_other_ca;
 use super::{Renewal, Stop, ensure_intact};
-use crate::guards::known::require_present;
 use crate::guards::rotation::{ensure_no_rotation, ensure_no_rotation_of_kubernetes};
 use crate::member_files::pair_in;
 use crate::request::{CertificateRequest, RotateOptions, SetupRequest};
@@ -63,10 +62,13 @@ struct Planner<'a, 'b> {
 ///
 /// # Errors
 /// The cluster does not work, has other clients, or its CA is not etcd's alone.
-pub fn plan(request: &Renewal<'_>, options: RotateOptions) -> Result<Planned, Stop> {
+pub fn plan(
+    request: &Renewal<'_>,
+    rotation: &RotationState,
+    options: RotateOptions,
+) -> Result<Planned, Stop> {
     ensure_intact(request)?;
     ensure_no_rotation_of_kubernetes(request.inventory)?;
-    let rotation = require_present(&request.inventory.rotation_state, "the new CA")?;
     let mut draft = Draft::new(request);
     let interrupted = request.options.interrupted.as_ref();
     let was_last = draft

@@ -1,8 +1,8 @@
 //! Tests of the guards of the renewals and the rotation. The simulator's tests cover whole runs.
 
 use etcdha_examples::{name, spec_of};
+use etcdha_inventory::Fact;
 use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD, kubernetes_dir};
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{Refusal, RefusalId};
 use etcdha_steps::Action;
 use jiff::SignedDuration;
@@ -10,31 +10,33 @@ use jiff::SignedDuration;
 use super::renew::{Renewed, plan_all, plan_authorities};
 use super::{Renewal, rotated_ca};
 use crate::request::{CertificateRequest, Existing, RotateOptions};
-use crate::simulator::tests::certificates::clusters::{Pki, prepare_rotation};
-use crate::{Options, Request, commands};
+use crate::simulator::tests::certificates::clusters::{
+    Pki, WithCertificates, plan, prepare_rotation,
+};
+use crate::{Options, Request};
 
 const RENEW_CA: CertificateRequest = CertificateRequest::RenewCa { validity: None };
 
-fn refusal(request: CertificateRequest, inventory: &Inventory) -> Refusal {
-    commands::plan(
+fn refusal(request: CertificateRequest, cluster: &WithCertificates) -> Refusal {
+    plan(
         &Request::Certificates(request),
         &Options::default(),
-        inventory,
+        cluster,
     )
     .unwrap_err()
 }
 
-fn changed(change: impl FnOnce(&mut CertificateUse)) -> Inventory {
-    let mut inventory = Pki::USUAL.inventory();
-    change(inventory.certificate_use.known_mut().unwrap());
-    inventory
+fn changed(change: impl FnOnce(&mut CertificateUse)) -> WithCertificates {
+    let mut cluster = Pki::USUAL.cluster();
+    change(&mut cluster.facts.certificates);
+    cluster
 }
 
 #[test]
 fn a_master_that_was_not_reached_stops_the_change() {
     let silent = Refusal::new(RefusalId::HostUnreachable, "m2 is silent", "start it");
-    let inventory = changed(|found| found.unreached.push((name(2), silent)));
-    let refusal = refusal(RENEW_CA, &inventory);
+    let cluster = changed(|found| found.unreached.push((name(2), silent)));
+    let refusal = refusal(RENEW_CA, &cluster);
     assert!(
         refusal.fix.starts_with("start it; if it is lost"),
         "{refusal:?}"
@@ -43,11 +45,11 @@ fn a_master_that_was_not_reached_stops_the_change() {
 
 #[test]
 fn an_etcd_that_is_not_a_member_stops_the_restarts() {
-    let inventory = changed(|found| {
+    let cluster = changed(|found| {
         let program = found.programs[&(name(1), ETCD)].clone();
         found.programs.insert((name(4), ETCD), program);
     });
-    let refusal = refusal(RENEW_CA, &inventory);
+    let refusal = refusal(RENEW_CA, &cluster);
     assert!(refusal.what.starts_with("m4 has an etcd"), "{refusal:?}");
 }
 
@@ -81,20 +83,20 @@ fn nothing_is_renewed_with_a_wrong_clock_a_damaged_file_or_no_key() {
         ..Pki::USUAL
     };
     assert_eq!(
-        refusal(RENEW_CA, &expired.inventory()).id,
+        refusal(RENEW_CA, &expired.cluster()).id,
         RefusalId::CertificatesExpired
     );
 }
 
 #[test]
 fn a_rotation_is_finished_before_anything_else_changes_a_ca() {
-    let mut inventory = Pki {
+    let mut cluster = Pki {
         has_peer_ca: true,
         ..Pki::USUAL
     }
-    .inventory();
-    prepare_rotation(&mut inventory, false);
-    inventory.rotation = Fact::Known("/ca-rotation.pem".to_owned());
+    .cluster();
+    prepare_rotation(&mut cluster, false);
+    cluster.inventory.rotation = Fact::Known("/ca-rotation.pem".to_owned());
     let of_peers = RotateOptions {
         for_peers: true,
         ..RotateOptions::default()
@@ -104,25 +106,25 @@ fn a_rotation_is_finished_before_anything_else_changes_a_ca() {
         CertificateRequest::issue(Vec::new(), Existing::Renew),
         CertificateRequest::RotateCa(of_peers),
     ] {
-        assert_eq!(refusal(request, &inventory).id, RefusalId::CaRotating);
+        assert_eq!(refusal(request, &cluster).id, RefusalId::CaRotating);
     }
 }
 
 #[test]
 fn a_rotation_does_not_lock_other_clients_out_unasked() {
-    let mut inventory = Pki::USUAL.inventory();
-    prepare_rotation(&mut inventory, false);
-    let state = inventory.rotation_state.known_mut().unwrap();
+    let mut cluster = Pki::USUAL.cluster();
+    prepare_rotation(&mut cluster, false);
+    let state = cluster.facts.etcd_ca.as_mut().unwrap();
     state.other_clients.push("10.0.0.50".to_owned());
     let request = CertificateRequest::RotateCa(RotateOptions::default());
-    assert_eq!(refusal(request, &inventory).id, RefusalId::OtherClients);
+    assert_eq!(refusal(request, &cluster).id, RefusalId::OtherClients);
 }
 
 #[test]
 fn only_a_root_that_is_etcds_alone_is_rotated() {
     let why = |for_peers, change: fn(&mut CertificateUse)| {
-        let inventory = changed(change);
-        let stored = &inventory.certificate_use.known().unwrap().stored;
+        let cluster = changed(change);
+        let stored = &cluster.facts.certificates.stored;
         rotated_ca::with_leaves(&spec_of(3), stored, for_peers)
             .unwrap_err()
             .what
@@ -131,8 +133,8 @@ fn only_a_root_that_is_etcds_alone_is_rotated() {
     let shared = why(false, |found| found.stored.files[1].is_for_etcd = false);
     assert!(shared.contains("Kubernetes uses the same CA"), "{shared}");
     let mixed = why(false, |found| {
-        let other = Pki::USUAL.inventory().certificate_use;
-        found.stored.files[2] = other.known().unwrap().stored.files[2].clone();
+        let other = Pki::USUAL.cluster().facts.certificates;
+        found.stored.files[2] = other.stored.files[2].clone();
     });
     assert!(mixed.contains("not all signed by one CA"), "{mixed}");
     let intermediate = why(false, |found| {
@@ -151,18 +153,23 @@ fn only_a_root_that_is_etcds_alone_is_rotated() {
     );
 }
 
-fn renewal(inventory: &Inventory) -> Renewal<'_> {
-    Renewal::of(inventory, &Options::default()).unwrap()
+fn renewal(cluster: &WithCertificates) -> Renewal<'_> {
+    Renewal::of(
+        &cluster.inventory,
+        &cluster.facts.certificates,
+        &Options::default(),
+    )
+    .unwrap()
 }
 
 #[test]
 fn a_renewal_misses_only_the_unreachable_nodes_that_it_is_about() {
-    let missed = |inventory: &Inventory, nodes: &[_]| {
-        plan_all(&renewal(inventory), nodes, None)
+    let missed = |cluster: &WithCertificates, nodes: &[_]| {
+        plan_all(&renewal(cluster), nodes, None)
             .unwrap()
             .missed_nodes
     };
-    assert!(missed(&Pki::USUAL.inventory(), &[]).is_empty());
+    assert!(missed(&Pki::USUAL.cluster(), &[]).is_empty());
     let without_m3 = changed(|found| {
         found.stored.files.retain(|file| file.node != name(3));
         found.stored.unreachable.push(name(3));
@@ -173,11 +180,11 @@ fn a_renewal_misses_only_the_unreachable_nodes_that_it_is_about() {
 
 #[test]
 fn a_renewal_names_what_it_leaves_out() {
-    let exceptions = |inventory: &Inventory, nodes: &[_]| {
-        let renewed = plan_all(&renewal(inventory), nodes, None).unwrap();
+    let exceptions = |cluster: &WithCertificates, nodes: &[_]| {
+        let renewed = plan_all(&renewal(cluster), nodes, None).unwrap();
         renewed.exceptions.join("\n")
     };
-    assert_eq!(exceptions(&Pki::USUAL.inventory(), &[]), "");
+    assert_eq!(exceptions(&Pki::USUAL.cluster(), &[]), "");
     let without_m3 = changed(|found| {
         found.stored.files.retain(|file| file.node != name(3));
         found.stored.unreachable.push(name(3));
@@ -192,9 +199,9 @@ fn a_renewal_names_what_it_leaves_out() {
         leaf_days: 100,
         ..Pki::USUAL
     };
-    let said = exceptions(&without_keys.inventory(), &[]);
+    let said = exceptions(&without_keys.cluster(), &[]);
     assert!(said.starts_with("Not renewed: CN=m1 expires"), "{said}");
-    let said = plan_authorities(&renewal(&without_keys.inventory()), None)
+    let said = plan_authorities(&renewal(&without_keys.cluster()), None)
         .unwrap()
         .exceptions;
     assert!(
@@ -206,7 +213,7 @@ fn a_renewal_names_what_it_leaves_out() {
         leaf_days: 100,
         ..Pki::USUAL
     };
-    let said = exceptions(&ending_with_the_ca.inventory(), &[]);
+    let said = exceptions(&ending_with_the_ca.cluster(), &[]);
     assert!(
         said.ends_with("etcdha certs renew-ca") && said.lines().count() == 1,
         "{said}"
@@ -215,7 +222,7 @@ fn a_renewal_names_what_it_leaves_out() {
 
 #[test]
 fn cluster_info_gets_a_renewed_ca_although_nothing_else_is_left_to_do() {
-    let mut inventory = changed(|found| {
+    let mut cluster = changed(|found| {
         let mut ca = found.stored.files[1].clone();
         ca.path = kubernetes_dir(&spec_of(3)).join("ca.crt");
         found.stored.files.push(ca);
@@ -223,13 +230,13 @@ fn cluster_info_gets_a_renewed_ca_although_nothing_else_is_left_to_do() {
         found.programs.insert((name(1), APISERVER), program);
         found.kubeconfig = Some("/admin.conf".into());
     });
-    let current = inventory.certificate_use.known().unwrap().stored.files[1].chains[0].clone();
+    let current = cluster.facts.certificates.stored.files[1].chains[0].clone();
     let mut outdated = current.clone();
     outdated[0].not_after -= SignedDuration::from_hours(1);
     let mut planned = |cluster_info| -> Renewed {
-        inventory.certificate_use.known_mut().unwrap().cluster_info = cluster_info;
+        cluster.facts.certificates.cluster_info = cluster_info;
         // With this validity, no CA would last longer.
-        plan_authorities(&renewal(&inventory), Some(SignedDuration::from_hours(1))).unwrap()
+        plan_authorities(&renewal(&cluster), Some(SignedDuration::from_hours(1))).unwrap()
     };
     let steps = planned(Fact::Known(outdated)).plan.steps;
     assert!(steps.len() == 1 && matches!(steps[0].action, Action::SetClusterInfoCa(_)));

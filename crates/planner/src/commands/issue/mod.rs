@@ -4,8 +4,8 @@ mod keys;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use etcdha_inventory::PairState;
 use etcdha_inventory::issuance::{CaState, Issuance, KeyState, LeafState, NodeCerts};
+use etcdha_inventory::{Inventory, PairState};
 use etcdha_model::{CaFiles, KeyAlgorithm, Refusal, RefusalId, counted};
 use etcdha_pki::{CaRequest, KeyKind, NameError, TemplateSet, format_lifetime};
 use etcdha_steps::{
@@ -14,11 +14,27 @@ use etcdha_steps::{
 
 use self::keys::KeyNotes;
 use crate::Planning;
+use crate::guards::rotation::ensure_no_rotation;
 use crate::issuing::{
     LeafDestination, assign_peer_ca, ca_fallback_note, chain_would_drop, leaf_issue, names_of,
 };
 use crate::member_files::chown_unreadable_files;
 use crate::request::{Existing, IssueRequest, SetupRequest};
+
+/// Plans `certs gen` or `certs renew`.
+///
+/// # Errors
+/// A renewal meets a rotation, the CA can't sign what is needed, or a node has another CA's certificate.
+pub fn plan_unless_rotating(
+    request: &Planning<IssueRequest>,
+    inventory: &Inventory,
+    facts: &Issuance,
+) -> Result<Plan, Refusal> {
+    if request.existing.only_renews() {
+        ensure_no_rotation(inventory)?;
+    }
+    plan(request, facts)
+}
 
 /// Plans what is missing, or refuses.
 ///

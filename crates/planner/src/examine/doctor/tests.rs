@@ -17,9 +17,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::findings::lines;
-use crate::simulator::tests::certificates::clusters::Pki;
+use crate::simulator::Simulator;
+use crate::simulator::tests::certificates::clusters::{self, Pki, WithCertificates};
 use crate::simulator::tests::clusters::{OTHER_PROGRAM, shapes};
-use crate::simulator::{Simulator, predict};
 use crate::{Command, Options, Request, commands};
 
 fn examine(inventory: &Inventory) -> Examination {
@@ -170,8 +170,8 @@ fn an_advised_command_ends_its_finding_unless_the_advice_says_what_has_to_come_f
 }
 
 /// Returns the findings about expiries, after the rules that the collector applies to the files.
-fn expiry_findings(inventory: &mut Inventory) -> Vec<Finding> {
-    let found = inventory.certificate_use.known().unwrap();
+fn expiry_findings(cluster: &mut WithCertificates) -> Vec<Finding> {
+    let found = &cluster.facts.certificates;
     let request = CheckRequest {
         nodes: Vec::new(),
         trusted: Vec::new(),
@@ -197,30 +197,25 @@ fn expiry_findings(inventory: &mut Inventory) -> Vec<Finding> {
     report.expiries = found
         .stored
         .expiries(found.now, &Vec::from_iter(signers.cloned()));
-    inventory.certificates = Fact::Known(report);
-    let mut findings = examine(inventory).findings;
+    cluster.inventory.certificates = Fact::Known(report);
+    let mut findings = examine(&cluster.inventory).findings;
     findings.retain(|finding| matches!(finding.id, FindingId::CertificateRule(_)));
     findings
 }
 
 #[test]
 fn the_advice_for_an_expiry_depends_on_the_cluster_and_ends_it() {
-    type Change = fn(&mut Inventory);
+    type Change = fn(&mut WithCertificates);
     let unchanged: Change = |_| {};
-    let lose_host: Change = |inventory| {
-        inventory.hosts[2].access = Fact::Known(Access::LoginFailed {
+    let lose_host: Change = |cluster| {
+        cluster.inventory.hosts[2].access = Fact::Known(Access::LoginFailed {
             what: "no route".to_owned(),
             fix: "start it".to_owned(),
         });
     };
-    let lose_key: Change = |inventory| {
-        inventory.signing_key = Fact::Absent;
-        inventory
-            .certificate_use
-            .known_mut()
-            .unwrap()
-            .authorities
-            .clear();
+    let lose_key: Change = |cluster| {
+        cluster.inventory.signing_key = Fact::Absent;
+        cluster.facts.certificates.authorities.clear();
     };
     let csr = "once the CA's key is on a master, or the CA has signed what etcdha certs csr --all \
                requests: etcdha certs renew --all";
@@ -230,22 +225,23 @@ fn the_advice_for_an_expiry_depends_on_the_cluster_and_ends_it() {
         (2000, 20, lose_key, csr),
         (-1, -1, unchanged, "etcdha certs renew --all"),
     ] {
-        let mut inventory = Pki {
+        let mut cluster = Pki {
             ca_days,
             leaf_days,
             ..Pki::USUAL
         }
-        .inventory();
-        change(&mut inventory);
-        let findings = expiry_findings(&mut inventory);
+        .cluster();
+        change(&mut cluster);
+        let findings = expiry_findings(&mut cluster);
         assert_eq!(
             Vec::from_iter(findings.iter().filter_map(Finding::advice)),
             [expected]
         );
         if expected == "etcdha certs renew --all" {
             let command = findings[0].fix.clone().unwrap().command.unwrap();
-            let plan = commands::plan(&command.request, &Options::default(), &inventory).unwrap();
-            assert_eq!(expiry_findings(&mut predict(inventory, &plan.steps)), []);
+            let plan = clusters::plan(&command.request, &Options::default(), &cluster).unwrap();
+            plan.steps.iter().for_each(|step| cluster.apply(step));
+            assert_eq!(expiry_findings(&mut cluster), []);
         }
     }
 }

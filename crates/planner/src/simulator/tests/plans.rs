@@ -3,15 +3,13 @@
 //! `apply`, `member update` and `etcd repoint` have such tests beside their planners.
 
 use etcdha_examples::{name, only};
-use etcdha_inventory::Fact;
 use etcdha_steps::Plan;
 
-use super::certificates::clusters::{Pki, prepare_rotation};
+use super::certificates::clusters::{self, Pki, prepare_rotation};
 use super::clusters::{Flaw, Shape};
 use super::membership::clusters::{Member, cluster_of};
 use super::membership::commands::{Command, plan_request};
 use super::{KINDS, plan, request};
-use crate::commands::issue::tests::issuance;
 use crate::commands::{enable_tls, remove};
 use crate::request::{CertificateRequest, Existing, RemoveRequest, RotateOptions};
 use crate::{Options, Request};
@@ -95,9 +93,8 @@ fn members() {
 
 #[test]
 fn certificates() {
-    let mut inventory = Pki::USUAL.inventory();
-    inventory.issuance = Fact::Known(issuance());
-    prepare_rotation(&mut inventory, false);
+    let mut cluster = Pki::USUAL.cluster();
+    prepare_rotation(&mut cluster, false);
     let plans = [
         CertificateRequest::issue(Vec::new(), Existing::Renew),
         CertificateRequest::RENEW_ALL,
@@ -106,7 +103,7 @@ fn certificates() {
     ];
     let plans = plans.map(|request| {
         let request = Request::Certificates(request);
-        let plan = plan(&request, &Options::default(), &inventory).unwrap();
+        let plan = clusters::plan(&request, &Options::default(), &cluster).unwrap();
         describe_request(request, &plan)
     });
     insta::assert_snapshot!(plans.join("\n"));

@@ -8,7 +8,7 @@ use etcdha_model::etcd::{ClusterView, MemberView, NOSPACE};
 use etcdha_model::{EtcdVersion, MemberId};
 use etcdha_steps::{Action, Step};
 
-use crate::simulator::Simulator;
+use crate::simulator::{CommandFacts, Simulator};
 use crate::{Options, Request};
 
 fn view(inventory: &Inventory) -> &ClusterView {
@@ -23,7 +23,11 @@ fn ids(inventory: &Inventory) -> Vec<MemberId> {
         .collect()
 }
 
-pub(super) fn apply_checked(simulator: &mut Simulator, step: &Step, options: &Options) {
+pub(super) fn apply_checked(
+    simulator: &mut Simulator<impl CommandFacts>,
+    step: &Step,
+    options: &Options,
+) {
     let inventory = &simulator.inventory;
     match &step.action {
         Action::RestartMember(restart) => {

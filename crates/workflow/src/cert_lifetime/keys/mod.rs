@@ -7,19 +7,24 @@ use std::cell::RefCell;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::{Context, Events};
+use etcdha_inventory::Inventory;
 use etcdha_inventory::certificate_files::CertificateUse;
-use etcdha_inventory::{Fact, Inventory};
+use etcdha_inventory::keys::RotationFacts;
 use etcdha_planner::commands::cert_lifetime::keys::{
     Course, PlannedStage, preflight, repair, was_killed_at_its_end,
 };
 use etcdha_planner::commands::cert_lifetime::{Renewal, ensure_intact};
+use etcdha_planner::guards::known::unreadable;
 use etcdha_planner::request::{Key, KeysRequest, RotateOptions};
 use etcdha_steps::Plan;
 use etcdha_steps::key_rotation::RotationStage;
 use zeroize::Zeroizing;
 
 use super::rotation::Rotation;
-use super::{access_during_rotation, add_etcd_rotation, inventory_of, leaf_keys, observe};
+use super::{
+    access_during_rotation, inventory_of, leaf_keys, observe, prepare_etcd_rotation,
+    with_kubeconfig,
+};
 use crate::ObserveError;
 use crate::certs::retired;
 use crate::maintenance::{self, RollingRequest};
@@ -71,33 +76,25 @@ pub async fn plan(
         access: access.into(),
     };
     let (spec, options) = (&sources.request.spec, sources.request.options());
-    let (mut inventory, found) = Box::pin(sources.collect()).await?;
-    let keys = preflight::choose_keys(&request.keys, &inventory, spec)?;
-    if inventory
-        .keys
-        .known()
-        .is_some_and(|facts| facts.rotation.is_none())
-    {
+    let (inventory, mut facts, found) = Box::pin(sources.collect()).await?;
+    let keys = preflight::choose_keys(&request.keys, &inventory, &facts.keys, spec)?;
+    if facts.keys.rotation.is_none() {
         if keys.is_empty() || was_killed_at_its_end(&options) {
             return Ok(None);
         }
         // No key is made for a rotation that can't begin.
-        preflight::check(&Renewal::of(&inventory, &options)?, &keys)?;
-        let prepared = record::prepare(spec, &found, keys)?;
-        inventory
-            .keys
-            .known_mut()
-            .into_iter()
-            .for_each(|facts| facts.rotation = Some(prepared.clone()));
+        let renewal = Renewal::of(&inventory, &facts.certificates, &options)?;
+        preflight::check(&renewal, &facts.keys, &keys)?;
+        facts.keys.rotation = Some(record::prepare(spec, &found, keys)?);
     }
-    sources.add_new_keys(&found, request.options, &mut inventory)?;
-    let mut course = Course::of(&inventory, &options, request.options)?;
-    let (plan, stages) = course.plan(&inventory, &options)?;
+    sources.add_new_keys(&found, request.options, &mut facts)?;
+    let mut course = Course::of(&facts, &options, request.options)?;
+    let (plan, stages) = course.plan(&inventory, &facts, &options)?;
     let mut planned = Vec::new();
     for (stage, predicted) in course.stages.iter().zip(stages) {
         // The later stages are planned again, and only then change the access.
         let phase = if planned.is_empty() {
-            sources.phase_of(predicted, &inventory)
+            sources.phase_of(predicted, &facts)
         } else {
             PlannedPhase::new(predicted.plan, Context::default())
         };
@@ -140,10 +137,10 @@ impl Phase for Stage {
 
     async fn plan_now(&self, run: &RotationRun) -> Result<PlannedPhase<()>, ObserveError> {
         let RotationRun { sources, course } = run;
-        let (mut inventory, found) = Box::pin(sources.collect()).await?;
-        sources.add_new_keys(&found, course.options, &mut inventory)?;
-        let planned = course.plan_stage(self.0, &inventory, &sources.request.options())?;
-        Ok(sources.phase_of(planned, &inventory))
+        let (inventory, mut facts, found) = Box::pin(sources.collect()).await?;
+        sources.add_new_keys(&found, course.options, &mut facts)?;
+        let planned = course.plan_stage(self.0, &inventory, &facts, &sources.request.options())?;
+        Ok(sources.phase_of(planned, &facts))
     }
 }
 
@@ -153,20 +150,26 @@ impl Sources {
     }
 
     /// The members come first, because a continued run waits there for what was restarting.
-    async fn collect(&self) -> Result<(Inventory, CertificateUse), ObserveError> {
+    async fn collect(&self) -> Result<(Inventory, RotationFacts, CertificateUse), ObserveError> {
         let (spec, access) = (&self.request.spec, self.access.borrow().clone());
         let members = Box::pin(maintenance::observe(&self.request, &access)).await;
         let found = observe(spec, self.passphrase())?;
-        let certificates = inventory_of(&self.request, &found);
+        let certificates = with_kubeconfig(&self.request, &found);
+        let without_members = inventory_of(&self.request, &found);
         // An expired certificate explains why no member answers.
-        ensure_intact(&Renewal::of(&certificates, &self.request.options())?)?;
+        ensure_intact(&Renewal::of(
+            &without_members,
+            &certificates,
+            &self.request.options(),
+        )?)?;
         let members = members?;
-        let inventory = Inventory {
-            keys: Fact::of(Box::pin(facts::observe(spec)).await?.map(Some)),
-            certificate_use: certificates.certificate_use,
-            ..members
+        let keys = Box::pin(facts::observe(spec)).await?;
+        let facts = RotationFacts {
+            certificates,
+            keys: keys.map_err(|why| unreadable("the keys of Kubernetes", why))?,
+            etcd_ca: None,
         };
-        Ok((inventory, found))
+        Ok((members, facts, found))
     }
 
     /// Adds new keys for the leaves that still have old ones, and the rotation of etcd's CA while that is due.
@@ -174,35 +177,35 @@ impl Sources {
         &self,
         found: &CertificateUse,
         options: RotateOptions,
-        inventory: &mut Inventory,
+        facts: &mut RotationFacts,
     ) -> Result<(), ObserveError> {
         let spec = &self.request.spec;
-        let Some(rotation) = inventory
-            .keys
-            .known()
-            .and_then(|facts| facts.rotation.clone())
-        else {
+        let Some(rotation) = &facts.keys.rotation else {
             return Ok(());
         };
-        if let Some(certificates) = inventory.certificate_use.known_mut() {
-            for ca in rotation.authorities.values() {
-                leaf_keys::add(spec, certificates, &ca.old)?;
-            }
+        let certificates = &mut facts.certificates;
+        for ca in rotation.authorities.values() {
+            leaf_keys::add(spec, certificates, &ca.old)?;
         }
         if rotation.record.keys.contains(&Key::EtcdCa) {
             let of_etcd = Rotation::open(spec, found, options.for_peers, self.passphrase())?;
             if !of_etcd.is_new
                 || rotation.record.old_etcd_ca == Some(record::identify(&of_etcd.old))
             {
-                add_etcd_rotation(spec, of_etcd, found, &self.access.borrow(), inventory)?;
+                let access = self.access.borrow();
+                let state = prepare_etcd_rotation(spec, of_etcd, found, &access, certificates)?;
+                facts.etcd_ca = Some(state);
             }
         }
         Ok(())
     }
 
-    fn phase_of(&self, planned: PlannedStage, inventory: &Inventory) -> PlannedPhase<()> {
-        let access =
-            access_during_rotation(&self.access.borrow(), inventory, planned.own_chain.as_ref());
+    fn phase_of(&self, planned: PlannedStage, facts: &RotationFacts) -> PlannedPhase<()> {
+        let access = access_during_rotation(
+            &self.access.borrow(),
+            facts.etcd_ca.as_ref(),
+            planned.own_chain.as_ref(),
+        );
         self.access.replace(access.clone());
         let context = Context {
             access: Some(access),
@@ -227,5 +230,10 @@ pub async fn plan_repair(
         etcdha_steps::ApiClient::TIMEOUT,
     )
     .await;
-    Ok(repair::plan(&Renewal::of(&inventory, &request.options())?)?)
+    let found = with_kubeconfig(request, found);
+    Ok(repair::plan(&Renewal::of(
+        &inventory,
+        &found,
+        &request.options(),
+    )?)?)
 }

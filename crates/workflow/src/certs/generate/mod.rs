@@ -9,12 +9,13 @@ mod observe;
 
 use std::path::PathBuf;
 
+use etcdha_inventory::Inventory;
 use etcdha_inventory::issuance::Issuance;
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{NodeName, Refusal};
 use etcdha_pki::{CertificateKind, Strictness};
-use etcdha_planner::request::{CertificateRequest, Existing, IssueRequest};
-use etcdha_planner::{Options, Request, commands};
+use etcdha_planner::commands::issue::plan_unless_rotating;
+use etcdha_planner::request::{Existing, IssueRequest};
+use etcdha_planner::{Options, Planning};
 use etcdha_steps::Plan;
 use jiff::Timestamp;
 use zeroize::Zeroizing;
@@ -71,17 +72,9 @@ pub fn plan(request: &CertsRequest, facts: &Issuance) -> Result<Plan, Refusal> {
         new_keys: request.new_keys,
     };
     let mut inventory = Inventory::new(Some(request.spec.spec.clone()), Timestamp::now());
-    inventory.issuance = Fact::Known(facts.clone());
     if request.existing.only_renews() {
         inventory.rotation = rotation_fact(&request.spec);
     }
-    let issue = CertificateRequest::Issue {
-        names: request.nodes.clone(),
-        request: wanted,
-    };
-    commands::plan(
-        &Request::Certificates(issue),
-        &Options::default(),
-        &inventory,
-    )
+    let wanted = Planning::new(&request.spec, &Options::default(), wanted);
+    plan_unless_rotating(&wanted, &inventory, facts)
 }

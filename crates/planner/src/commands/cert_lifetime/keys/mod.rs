@@ -29,7 +29,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::keys::{KeyFacts, KeyRotation};
+use etcdha_inventory::keys::{KeyRotation, RotationFacts};
 use etcdha_model::Refusal;
 use etcdha_steps::certificate_file::Chain;
 use etcdha_steps::key_rotation::RotationStage;
@@ -39,9 +39,9 @@ pub use notes::{Copies, result};
 
 use super::Renewal;
 use crate::Options;
-use crate::guards::known::{not_collected, require_present};
+use crate::guards::known::not_collected;
 use crate::request::{Key, RotateOptions};
-use crate::simulator::predict;
+use crate::simulator::predict_with;
 
 const COMMAND: &str = "certs rotate";
 
@@ -69,13 +69,9 @@ pub struct PlannedStage {
     pub own_chain: Option<Chain>,
 }
 
-fn facts_of(inventory: &Inventory) -> Result<(&KeyFacts, &KeyRotation), Refusal> {
-    let facts = require_present(&inventory.keys, "the keys of Kubernetes")?;
-    let rotation = facts
-        .rotation
-        .as_ref()
-        .ok_or_else(|| not_collected("the new keys"))?;
-    Ok((facts, rotation))
+fn rotation_of(facts: &RotationFacts) -> Result<&KeyRotation, Refusal> {
+    let rotation = facts.keys.rotation.as_ref();
+    rotation.ok_or_else(|| not_collected("the new keys"))
 }
 
 impl Course {
@@ -85,18 +81,18 @@ impl Course {
     /// # Errors
     /// A fact is missing.
     pub fn of(
-        inventory: &Inventory,
+        facts: &RotationFacts,
         options: &Options,
         rotate: RotateOptions,
     ) -> Result<Self, Refusal> {
-        let (facts, rotation) = facts_of(inventory)?;
+        let rotation = rotation_of(facts)?;
         let done = rotation.record.done;
-        let copies = Copies::of(facts, rotation);
-        let certificates = inventory.certificate_use.known();
-        let handovers = certificates
-            .filter(|_| rotation.record.keys.contains(&Key::EtcdCa))
-            .map(|found| super::applications::handovers(&found.stored))
-            .unwrap_or_default();
+        let copies = Copies::of(&facts.keys, rotation);
+        let handovers = if rotation.record.keys.contains(&Key::EtcdCa) {
+            super::applications::handovers(&facts.certificates.stored)
+        } else {
+            Vec::new()
+        };
         let needs_person =
             !copies.is_empty() || !(handovers.is_empty() || rotate.allow_other_clients);
         let was_to_stop = options.interrupted.is_some() && ends_of(options).is_empty();
@@ -127,25 +123,26 @@ impl Course {
     pub fn plan(
         &mut self,
         inventory: &Inventory,
+        facts: &RotationFacts,
         options: &Options,
     ) -> Result<(Plan, Vec<PlannedStage>), Refusal> {
-        let request = Renewal::of(inventory, options)?;
+        let request = Renewal::of(inventory, &facts.certificates, options)?;
         let names = Vec::from_iter(self.keys.iter().map(|key| key.as_str())).join(", ");
         let mut joined = Plan {
             command: COMMAND.to_owned(),
             headline: format!("rotate the keys of cluster {}: {names}", request.spec.name),
             ..Plan::default()
         };
-        let (mut predicted, mut options, mut stages) =
-            (inventory.clone(), options.clone(), Vec::new());
+        let (mut inventory, mut facts) = (inventory.clone(), facts.clone());
+        let (mut options, mut stages) = (options.clone(), Vec::new());
         for stage in &self.stages {
-            let planned = self.plan_stage(*stage, &predicted, &options)?;
-            predicted = predict(predicted, &planned.plan.steps);
+            let planned = self.plan_stage(*stage, &inventory, &facts, &options)?;
+            (inventory, facts) = predict_with(inventory, facts, &planned.plan.steps);
             options.interrupted = None;
             joined.append_phase(planned.plan.clone());
             stages.push(planned);
         }
-        self.leaves_etcd_ca = !self.keeps_old && predicted.rotation_state.known().is_some();
+        self.leaves_etcd_ca = !self.keeps_old && facts.etcd_ca.is_some();
         if !joined.is_empty() {
             notes::describe(&mut joined, self, request.spec);
         }
@@ -160,11 +157,12 @@ impl Course {
         &self,
         stage: RotationStage,
         inventory: &Inventory,
+        facts: &RotationFacts,
         options: &Options,
     ) -> Result<PlannedStage, Refusal> {
-        let request = Renewal::of(inventory, options)?;
-        let (facts, rotation) = facts_of(inventory)?;
-        preflight::check(&request, &self.keys)?;
+        let request = Renewal::of(inventory, &facts.certificates, options)?;
+        let rotation = rotation_of(facts)?;
+        preflight::check(&request, &facts.keys, &self.keys)?;
         Ok(stages::plan(&request, self, facts, rotation, stage)?)
     }
 }

@@ -96,9 +96,9 @@ const FLAGS: [(Key, Component, &str, &str); 11] = [
 pub fn choose_keys(
     choice: &KeyChoice,
     inventory: &Inventory,
+    facts: &KeyFacts,
     spec: &ClusterSpec,
 ) -> Result<BTreeSet<Key>, Refusal> {
-    let facts = require_present(&inventory.keys, "the keys of Kubernetes")?;
     let under_way = facts
         .rotation
         .as_ref()
@@ -129,9 +129,8 @@ pub fn choose_keys(
 ///
 /// # Errors
 /// One of the keys can't be replaced, or not now.
-pub fn check(request: &Renewal<'_>, keys: &BTreeSet<Key>) -> Result<(), Refusal> {
+pub fn check(request: &Renewal<'_>, facts: &KeyFacts, keys: &BTreeSet<Key>) -> Result<(), Refusal> {
     ensure_intact(request)?;
-    let facts = require_present(&request.inventory.keys, "the keys of Kubernetes")?;
     let has_begun = facts
         .rotation
         .as_ref()

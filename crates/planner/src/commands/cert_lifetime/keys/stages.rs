@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use etcdha_inventory::certificate_files::{
-    APISERVER, CONTROLLER_MANAGER, CertificateFile, KUBELET, SCHEDULER, kubernetes_dir,
+    APISERVER, CONTROLLER_MANAGER, CertificateFile, KUBELET, RotationState, SCHEDULER,
+    kubernetes_dir,
 };
-use etcdha_inventory::keys::{KeyFacts, KeyRotation};
+use etcdha_inventory::keys::{KeyFacts, KeyRotation, RotationFacts};
 use etcdha_inventory::restoring::FoundEncryption;
 use etcdha_model::{NodeName, Refusal};
 use etcdha_steps::certificate_file::{Chain, replace_ca};
@@ -27,6 +28,7 @@ struct Planner<'a> {
     course: &'a Course,
     facts: &'a KeyFacts,
     rotation: &'a KeyRotation,
+    etcd_ca: Option<&'a RotationState>,
     /// The masters' directory of certificates.
     directory: PathBuf,
     own_chain: Option<Chain>,
@@ -35,15 +37,16 @@ struct Planner<'a> {
 pub(super) fn plan<'a>(
     request: &'a Renewal<'a>,
     course: &'a Course,
-    facts: &'a KeyFacts,
+    facts: &'a RotationFacts,
     rotation: &'a KeyRotation,
     stage: RotationStage,
 ) -> Result<PlannedStage, Stop> {
     let mut planner = Planner {
         draft: Draft::new(request),
         course,
-        facts,
+        facts: &facts.keys,
         rotation,
+        etcd_ca: facts.etcd_ca.as_ref(),
         directory: kubernetes_dir(request.spec),
         own_chain: None,
     };
@@ -305,7 +308,7 @@ impl Planner<'_> {
     }
 
     fn rotate_etcd_ca(&mut self, options: RotateOptions) -> Result<(), Stop> {
-        if let Some(rotation) = self.draft.request.inventory.rotation_state.known() {
+        if let Some(rotation) = self.etcd_ca {
             self.own_chain =
                 rotate::add_steps(&mut self.draft, rotation, options, false)?.own_chain;
         }

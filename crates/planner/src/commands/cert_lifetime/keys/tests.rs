@@ -1,7 +1,6 @@
 //! Tries each guard of a rotation, for the keys that it matters for and for the others.
 
 use etcdha_examples::name;
-use etcdha_inventory::Inventory;
 use etcdha_inventory::certificate_files::CertificateUse;
 use etcdha_inventory::keys::KeyFacts;
 use etcdha_inventory::restoring::FoundEncryption;
@@ -11,26 +10,32 @@ use super::preflight::{check, choose_keys};
 use crate::Options;
 use crate::commands::cert_lifetime::Renewal;
 use crate::request::{Key, KeyChoice};
+use crate::simulator::tests::certificates::clusters::WithCertificates;
 use crate::simulator::tests::certificates::masters::{
-    ENCRYPTION, apiserver_pod, encryption, inventory, prepare,
+    ENCRYPTION, apiserver_pod, cluster, encryption, prepare,
 };
 
-fn certificates(inventory: &mut Inventory) -> &mut CertificateUse {
-    inventory.certificate_use.known_mut().unwrap()
+fn certificates(cluster: &mut WithCertificates) -> &mut CertificateUse {
+    &mut cluster.facts.certificates
 }
 
-fn facts(inventory: &mut Inventory) -> &mut KeyFacts {
-    inventory.keys.known_mut().unwrap()
+fn facts(cluster: &mut WithCertificates) -> &mut KeyFacts {
+    &mut cluster.facts.keys
 }
 
 /// Asserts that exactly these keys are refused after a change, and for this reason.
 #[track_caller]
-fn assert_refused(refused: &[Key], reason: &str, change: impl Fn(&mut Inventory)) {
-    let mut inventory = inventory();
-    change(&mut inventory);
-    let request = Renewal::of(&inventory, &Options::default()).unwrap();
+fn assert_refused(refused: &[Key], reason: &str, change: impl Fn(&mut WithCertificates)) {
+    let mut cluster = cluster();
+    change(&mut cluster);
+    let request = Renewal::of(
+        &cluster.inventory,
+        &cluster.facts.certificates,
+        &Options::default(),
+    )
+    .unwrap();
     for key in Key::ALL {
-        let what = check(&request, &[key].into())
+        let what = check(&request, &cluster.facts.keys, &[key].into())
             .err()
             .map(|refusal| refusal.what);
         assert_eq!(what.is_some(), refused.contains(&key), "{key}: {what:?}");
@@ -44,8 +49,8 @@ fn assert_refused(refused: &[Key], reason: &str, change: impl Fn(&mut Inventory)
 #[test]
 fn nodes_that_could_not_follow_are_refused_where_it_matters() {
     let of_nodes = [Key::Ca, Key::ServiceAccounts];
-    assert_refused(&of_nodes, "w1 can't be reached", |inventory| {
-        certificates(inventory)
+    assert_refused(&of_nodes, "w1 can't be reached", |cluster| {
+        certificates(cluster)
             .stored
             .unreachable
             .push("w1".parse().unwrap());
@@ -53,13 +58,13 @@ fn nodes_that_could_not_follow_are_refused_where_it_matters() {
     assert_refused(
         &of_nodes,
         "the Node w9 is not in the cluster file",
-        |inventory| "w9".clone_into(&mut facts(inventory).nodes[0].name),
+        |cluster| "w9".clone_into(&mut facts(cluster).nodes[0].name),
     );
-    assert_refused(&Key::ALL, "is not ready", |inventory| {
-        inventory.apiservers.known_mut().unwrap()[1].ready = Err("down".to_owned());
+    assert_refused(&Key::ALL, "is not ready", |cluster| {
+        cluster.inventory.apiservers.known_mut().unwrap()[1].ready = Err("down".to_owned());
     });
-    assert_refused(&Key::ALL, "is not healthy", |inventory| {
-        inventory.etcd = etcdha_inventory::Fact::Known(etcdha_examples::view(&[
+    assert_refused(&Key::ALL, "is not healthy", |cluster| {
+        cluster.inventory.etcd = etcdha_inventory::Fact::Known(etcdha_examples::view(&[
             (1, true),
             (2, true),
             (3, false),
@@ -69,19 +74,19 @@ fn nodes_that_could_not_follow_are_refused_where_it_matters() {
 
 #[test]
 fn a_ca_without_its_key_and_files_under_other_names_are_refused() {
-    assert_refused(&[Key::Ca, Key::FrontProxyCa], "external CA", |inventory| {
-        certificates(inventory).authorities.clear();
+    assert_refused(&[Key::Ca, Key::FrontProxyCa], "external CA", |cluster| {
+        certificates(cluster).authorities.clear();
     });
     assert_refused(
         &[Key::ServiceAccounts],
         "--service-account-key-file",
-        |inventory| {
-            facts(inventory).masters[2].pods[0] =
+        |cluster| {
+            facts(cluster).masters[2].pods[0] =
                 apiserver_pod("service-account-key-file=/other.pub");
         },
     );
-    assert_refused(&[Key::Ca], "second purpose", |inventory| {
-        let mut files = certificates(inventory).stored.files.iter_mut();
+    assert_refused(&[Key::Ca], "second purpose", |cluster| {
+        let mut files = certificates(cluster).stored.files.iter_mut();
         files
             .find(|file| file.path.ends_with("pki/ca.crt"))
             .unwrap()
@@ -97,20 +102,21 @@ fn an_encryption_that_can_not_be_rewritten_is_refused() {
         ("[secrets]", "['*.*']", "*.*"),
         ("name: old", "name: other", "other keys"),
     ] {
-        assert_refused(&[Key::Encryption], reason, |inventory| {
-            facts(inventory).masters[1].encryption = encryption(&ENCRYPTION.replace(from, to));
+        assert_refused(&[Key::Encryption], reason, |cluster| {
+            facts(cluster).masters[1].encryption = encryption(&ENCRYPTION.replace(from, to));
         });
     }
-    assert_refused(&[Key::Encryption], "another etcd", |inventory| {
-        facts(inventory).masters[0].pods[0] =
+    assert_refused(&[Key::Encryption], "another etcd", |cluster| {
+        facts(cluster).masters[0].pods[0] =
             apiserver_pod("etcd-servers-overrides=/secrets#https://e1:2379");
     });
-    assert_refused(&[Key::Encryption], "next apply", |inventory| {
+    assert_refused(&[Key::Encryption], "next apply", |cluster| {
         let file = ComponentFile {
             path: "/keys.yaml".into(),
             from: "keys.yaml".into(),
         };
-        inventory
+        cluster
+            .inventory
             .declared
             .as_mut()
             .unwrap()
@@ -122,32 +128,55 @@ fn an_encryption_that_can_not_be_rewritten_is_refused() {
 
 #[test]
 fn all_means_the_keys_that_exist_and_one_rotation_is_finished_before_the_next() {
-    let mut inventory = inventory();
-    let spec = inventory.declared.clone().unwrap();
+    let mut cluster = cluster();
+    let spec = cluster.inventory.declared.clone().unwrap();
     assert_eq!(
-        choose_keys(&KeyChoice::All, &inventory, &spec).unwrap(),
+        choose_keys(
+            &KeyChoice::All,
+            &cluster.inventory,
+            &cluster.facts.keys,
+            &spec
+        )
+        .unwrap(),
         Key::ALL.into()
     );
-    facts(&mut inventory)
+    facts(&mut cluster)
         .masters
         .iter_mut()
         .for_each(|master| master.encryption = FoundEncryption::None);
     assert!(
-        !choose_keys(&KeyChoice::All, &inventory, &spec)
-            .unwrap()
-            .contains(&Key::Encryption)
+        !choose_keys(
+            &KeyChoice::All,
+            &cluster.inventory,
+            &cluster.facts.keys,
+            &spec
+        )
+        .unwrap()
+        .contains(&Key::Encryption)
     );
 
-    prepare(&mut inventory, &[Key::Ca]);
-    inventory.rotation = etcdha_inventory::Fact::Known(format!("{}:/key-rotation.json", name(1)));
+    prepare(&mut cluster, &[Key::Ca]);
+    cluster.inventory.rotation =
+        etcdha_inventory::Fact::Known(format!("{}:/key-rotation.json", name(1)));
     assert_eq!(
-        choose_keys(&KeyChoice::UnderWay, &inventory, &spec).unwrap(),
+        choose_keys(
+            &KeyChoice::UnderWay,
+            &cluster.inventory,
+            &cluster.facts.keys,
+            &spec
+        )
+        .unwrap(),
         [Key::Ca].into()
     );
     assert_eq!(
-        choose_keys(&KeyChoice::All, &inventory, &spec)
-            .unwrap_err()
-            .id,
+        choose_keys(
+            &KeyChoice::All,
+            &cluster.inventory,
+            &cluster.facts.keys,
+            &spec
+        )
+        .unwrap_err()
+        .id,
         RefusalId::CaRotating
     );
 }

@@ -2,23 +2,30 @@
 
 use std::sync::Arc;
 
-use etcdha_examples::{POD, inventory, name, spec_of, templates, view};
+use etcdha_examples::{POD, inventory, name, only, spec_of, templates, view};
+use etcdha_inventory::Fact;
 use etcdha_inventory::certificate_files::{
     CertificateFile, CertificateUse, ETCD, Program, RotationState,
 };
-use etcdha_inventory::{Fact, Inventory};
-use etcdha_model::{ClusterSpec, KeyAlgorithm, MemberSpec};
+use etcdha_inventory::keys::{KeyFacts, RotationFacts};
+use etcdha_model::{ClusterSpec, KeyAlgorithm, MemberSpec, Refusal};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{
     CaRequest, CertificateAuthority, CertificateKind, LeafRequest, Name, PrivateKey, Subject,
     issue_ca, issue_leaf,
 };
-use etcdha_steps::{Action, NewKey, Starter, Step, StoreCa, StorePart, Transient};
+use etcdha_steps::{Action, NewKey, Plan, Starter, Step, StoreCa, StorePart, Transient};
 use jiff::{SignedDuration, Timestamp};
 
+use crate::commands;
 use crate::commands::cert_lifetime::draft::is_leaf_of;
-use crate::commands::cert_lifetime::rotated_ca;
+use crate::commands::cert_lifetime::keys::{Course, repair};
+use crate::commands::cert_lifetime::{Renewal, renew, rotate, rotated_ca};
+use crate::commands::issue;
 use crate::member_files::{etcd_manifest, pair_in};
+use crate::request::CertificateRequest;
+use crate::simulator::Simulator;
+use crate::{Options, Planning, Request};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pki {
@@ -108,12 +115,12 @@ impl Pki {
         [leaf, trusted]
     }
 
-    pub(crate) fn inventory(self) -> Inventory {
-        self.inventory_on(3)
+    pub(crate) fn cluster(self) -> WithCertificates {
+        self.cluster_on(3)
     }
 
     /// Returns this many hosts that run etcd, of which the first three are members.
-    pub(crate) fn inventory_on(self, hosts: u64) -> Inventory {
+    pub(crate) fn cluster_on(self, hosts: u64) -> WithCertificates {
         let spec = spec_of(hosts);
         let mut inventory = inventory(&spec, view(&[(1, true), (2, true), (3, true)]), POD);
         let start = inventory.collected_at - days(AGE);
@@ -153,10 +160,52 @@ impl Pki {
         if self.has_keys {
             found.authorities = vec![for_clients.0, for_peers.0];
         }
-        inventory.certificate_use = Fact::Known(found);
         inventory.rotation = Fact::Absent;
-        inventory
+        let facts = RotationFacts {
+            certificates: found,
+            keys: KeyFacts::default(),
+            etcd_ca: None,
+        };
+        Simulator::with(inventory, facts)
     }
+}
+
+/// A cluster, with the facts that the commands for its certificates collect.
+pub(crate) type WithCertificates = Simulator<RotationFacts>;
+
+/// Gives a request about certificates to its planner, with only those parts that it has asked for.
+pub(crate) fn plan(
+    request: &Request,
+    options: &Options,
+    cluster: &WithCertificates,
+) -> Result<Plan, Refusal> {
+    let inventory = &only(&cluster.inventory, &commands::needs(request));
+    let facts = &cluster.facts;
+    let renewal = || Renewal::of(inventory, &facts.certificates, options);
+    let Request::Certificates(request) = request else {
+        panic!("{request:?}");
+    };
+    Ok(match request {
+        CertificateRequest::Issue { request, .. } => {
+            let spec = inventory.declared.as_ref().unwrap();
+            let request = Planning::new(spec, options, request.clone());
+            issue::plan_unless_rotating(&request, inventory, &issue::tests::issuance())?
+        }
+        CertificateRequest::RenewAll { names, within } => {
+            renew::plan_all(&renewal()?, names, *within)?.plan
+        }
+        CertificateRequest::RenewCa { validity } => {
+            renew::plan_authorities(&renewal()?, *validity)?.plan
+        }
+        CertificateRequest::RotateCa(rotation) => {
+            rotate::plan(&renewal()?, facts.etcd_ca.as_ref().unwrap(), *rotation)?.plan
+        }
+        CertificateRequest::RotateKeys(request) => {
+            let mut course = Course::of(facts, options, request.options)?;
+            course.plan(inventory, facts, options)?.0
+        }
+        CertificateRequest::RepairRotation => repair::plan(&renewal()?)?,
+    })
 }
 
 /// Adds a new key for each leaf of the CA `old`.
@@ -175,11 +224,11 @@ pub(crate) fn add_new_keys(found: &mut CertificateUse, old: &CertificateFacts) {
 }
 
 /// Adds what the collector prepares for a new rotation.
-pub(crate) fn prepare_rotation(inventory: &mut Inventory, for_peers: bool) {
-    let spec = inventory.declared.as_ref().unwrap();
-    let stored = &inventory.certificate_use.known().unwrap().stored;
+pub(crate) fn prepare_rotation(cluster: &mut WithCertificates, for_peers: bool) {
+    let spec = cluster.inventory.declared.as_ref().unwrap();
+    let stored = &cluster.facts.certificates.stored;
     let mut old_leaves = rotated_ca::with_leaves(spec, stored, for_peers).unwrap();
-    let (authority, new) = ca("new", inventory.collected_at, 3650);
+    let (authority, new) = ca("new", cluster.inventory.collected_at, 3650);
     let step = |part| {
         let store = StoreCa {
             path: "/ca-rotation.pem".into(),
@@ -195,13 +244,13 @@ pub(crate) fn prepare_rotation(inventory: &mut Inventory, for_peers: bool) {
         copies: Vec::new(),
         protected: Vec::new(),
     };
-    let found = inventory.certificate_use.known_mut().unwrap();
+    let found = &mut cluster.facts.certificates;
     add_new_keys(found, &old_leaves[0]);
     let mut authorities = found.authorities.iter();
     let old_authority = authorities
         .find(|known| known.is_subject_of(&old_leaves[0]))
         .cloned();
-    inventory.rotation_state = Fact::Known(RotationState {
+    cluster.facts.etcd_ca = Some(RotationState {
         old_authority,
         authority,
         new,

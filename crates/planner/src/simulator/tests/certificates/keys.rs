@@ -15,7 +15,8 @@ use etcdha_steps::certificate_file::Chain;
 use etcdha_steps::key_rotation::RotationStage;
 use etcdha_steps::{Action, Plan, Step};
 
-use super::super::{continuing, plan};
+use super::super::continuing;
+use super::clusters::{WithCertificates, plan};
 use super::{Cluster, is_trusted, masters};
 use crate::request::{CertificateRequest, Key, KeyChoice, KeysRequest, RotateOptions};
 use crate::{Options, Request};
@@ -64,8 +65,8 @@ struct Model {
 }
 
 impl Model {
-    fn new(inventory: Inventory) -> Self {
-        let etcd = Cluster::new(inventory);
+    fn new(start: WithCertificates) -> Self {
+        let etcd = Cluster::new(start);
         let mut model = Self {
             first_files: etcd.stored().files.clone(),
             etcd,
@@ -76,7 +77,7 @@ impl Model {
             values: [Generation::Old].into(),
             old_watches: BTreeSet::new(),
         };
-        let found = model.inventory().certificate_use.known().unwrap();
+        let found = &model.etcd.simulator.facts.certificates;
         for (node, program) in Vec::from_iter(found.programs.keys().cloned()) {
             model.start(&node, program);
         }
@@ -93,7 +94,7 @@ impl Model {
     }
 
     fn is_rotating(&self) -> bool {
-        self.inventory().keys.known().unwrap().rotation.is_some()
+        self.etcd.simulator.facts.keys.rotation.is_some()
     }
 
     fn loaded(&self, key: Key) -> Vec<Installed> {
@@ -246,7 +247,7 @@ impl Model {
     }
 
     fn plan(&self, options: &Options, keep_old: bool) -> Plan {
-        plan(&request(keep_old), options, self.inventory()).unwrap()
+        plan(&request(keep_old), options, &self.etcd.simulator).unwrap()
     }
 
     fn run(&mut self, options: &Options, keep_old: bool) -> Plan {
@@ -291,9 +292,9 @@ fn request(keep_old: bool) -> Request {
 }
 
 fn prepared(keys: &[Key]) -> Model {
-    let mut inventory = masters::inventory();
-    masters::prepare(&mut inventory, keys);
-    Model::new(inventory)
+    let mut start = masters::cluster();
+    masters::prepare(&mut start, keys);
+    Model::new(start)
 }
 
 /// Kills the run after each step. Another operator has no receipt of it, and plans from the hosts alone.
@@ -389,7 +390,7 @@ fn copies_of_tokens_stop_the_first_run_and_only_that() {
     for is_plugin in [false, true] {
         let keys = [Key::ServiceAccounts];
         let mut model = prepared(&keys);
-        let facts = model.etcd.simulator.inventory.keys.known_mut().unwrap();
+        let facts = &mut model.etcd.simulator.facts.keys;
         if is_plugin {
             facts.daemon_sets.push((
                 "a/copy".to_owned(),

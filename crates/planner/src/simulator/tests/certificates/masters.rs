@@ -9,7 +9,6 @@ use etcdha_inventory::certificate_files::{
 };
 use etcdha_inventory::keys::{KeyFacts, KeyRotation, MasterKeys, NewAuthority};
 use etcdha_inventory::restoring::FoundEncryption;
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::encryption_config::EncryptionConfig;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::kubernetes::ListedNode;
@@ -21,7 +20,9 @@ use etcdha_steps::key_rotation::{
     AUTHORITIES, RecordedEncryptionKey, RecordedTokenKey, RotationRecord, SecretText,
 };
 
-use super::clusters::{Ca, Pki, add_new_keys, ca, key, prepare_rotation, subject};
+use super::clusters::{
+    Ca, Pki, WithCertificates, add_new_keys, ca, key, prepare_rotation, subject,
+};
 use crate::commands::cert_lifetime::keys::preflight::old_ca;
 use crate::request::Key;
 
@@ -137,14 +138,20 @@ fn add_master(found: &mut CertificateUse, master: &MemberSpec, [main, proxy]: [&
 }
 
 /// Returns a healthy cluster that encrypts its Secrets.
-pub(crate) fn inventory() -> Inventory {
-    let mut inventory = Pki::USUAL.inventory();
-    add_apiservers(&mut inventory, 3);
+pub(crate) fn cluster() -> WithCertificates {
+    let mut cluster = Pki::USUAL.cluster();
+    add_apiservers(&mut cluster.inventory, 3);
     let authorities =
-        ["kubernetes", "front-proxy"].map(|name| ca(name, inventory.collected_at, 3000));
-    let found = inventory.certificate_use.known_mut().unwrap();
+        ["kubernetes", "front-proxy"].map(|name| ca(name, cluster.inventory.collected_at, 3000));
+    let found = &mut cluster.facts.certificates;
     let mut facts = KeyFacts::default();
-    for master in inventory.declared.as_ref().unwrap().control_planes() {
+    for master in cluster
+        .inventory
+        .declared
+        .as_ref()
+        .unwrap()
+        .control_planes()
+    {
         add_master(found, master, authorities.each_ref());
         facts.masters.push(MasterKeys {
             name: master.name.clone(),
@@ -165,14 +172,14 @@ pub(crate) fn inventory() -> Inventory {
     found
         .authorities
         .extend(authorities.map(|(authority, _)| authority));
-    inventory.keys = Fact::Known(facts);
-    inventory
+    cluster.facts.keys = facts;
+    cluster
 }
 
 /// Adds what the collector prepares for a new rotation of these keys.
-pub(crate) fn prepare(inventory: &mut Inventory, keys: &[Key]) {
+pub(crate) fn prepare(cluster: &mut WithCertificates, keys: &[Key]) {
     if keys.contains(&Key::EtcdCa) {
-        prepare_rotation(inventory, false);
+        prepare_rotation(cluster, false);
     }
     let record = RotationRecord {
         keys: keys.iter().copied().collect(),
@@ -197,12 +204,12 @@ pub(crate) fn prepare(inventory: &mut Inventory, keys: &[Key]) {
         holders: BTreeSet::new(),
         authorities: [].into(),
     };
-    let found = inventory.certificate_use.known_mut().unwrap();
+    let found = &mut cluster.facts.certificates;
     for (key, _) in AUTHORITIES
         .into_iter()
         .filter(|(key, _)| keys.contains(key))
     {
-        let old = old_ca(inventory.declared.as_ref().unwrap(), found, key)
+        let old = old_ca(cluster.inventory.declared.as_ref().unwrap(), found, key)
             .unwrap()
             .clone();
         let (authority, new) = ca(&format!("new-{key}"), found.now, 3650);
@@ -224,5 +231,5 @@ pub(crate) fn prepare(inventory: &mut Inventory, keys: &[Key]) {
             },
         );
     }
-    inventory.keys.known_mut().unwrap().rotation = Some(rotation);
+    cluster.facts.keys.rotation = Some(rotation);
 }

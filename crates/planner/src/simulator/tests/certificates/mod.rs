@@ -11,16 +11,13 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::certificate_files::{Application, CertificateFile, CertificateFiles, ETCD};
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_steps::{Action, Plan, Step};
 
-use self::clusters::{Pki, prepare_rotation};
-use super::{continuing, plan, rules};
-use crate::commands::issue::tests::issuance;
+use self::clusters::{Pki, WithCertificates, plan, prepare_rotation};
+use super::{continuing, rules};
 use crate::request::{CertificateRequest, Existing, IssueRequest, RotateOptions};
-use crate::simulator::Simulator;
 use crate::{Options, Request};
 
 const PORTS: [u16; 2] = [2379, 2380];
@@ -41,15 +38,15 @@ fn is_trusted(chain: &[CertificateFacts], bundle: &[CertificateFacts]) -> bool {
 
 #[derive(Clone)]
 struct Cluster {
-    simulator: Simulator,
+    simulator: WithCertificates,
     /// The CAs that each running member trusts at each port.
     loaded: BTreeMap<(NodeName, u16), Vec<CertificateFacts>>,
 }
 
 impl Cluster {
-    fn new(inventory: Inventory) -> Self {
+    fn new(simulator: WithCertificates) -> Self {
         let mut cluster = Self {
-            simulator: Simulator::new(inventory),
+            simulator,
             loaded: BTreeMap::new(),
         };
         cluster.loaded = cluster.on_disk();
@@ -57,13 +54,7 @@ impl Cluster {
     }
 
     fn stored(&self) -> &CertificateFiles {
-        &self
-            .simulator
-            .inventory
-            .certificate_use
-            .known()
-            .unwrap()
-            .stored
+        &self.simulator.facts.certificates.stored
     }
 
     fn on_disk(&self) -> BTreeMap<(NodeName, u16), Vec<CertificateFacts>> {
@@ -107,7 +98,7 @@ impl Cluster {
     }
 
     fn plan(&self, request: &Request, options: &Options) -> Plan {
-        plan(request, options, &self.simulator.inventory).unwrap()
+        plan(request, options, &self.simulator).unwrap()
     }
 
     fn is_rotating(&self) -> bool {
@@ -116,8 +107,6 @@ impl Cluster {
 
     /// `certs renew` signs with the CA that is on the disk now, and adds no cross certificate.
     fn check_renewal_of_leaves(&self) {
-        let mut inventory = self.simulator.inventory.clone();
-        inventory.issuance = Fact::Known(issuance());
         let renewal = Request::Certificates(CertificateRequest::Issue {
             names: Vec::new(),
             request: IssueRequest {
@@ -125,11 +114,11 @@ impl Cluster {
                 new_keys: false,
             },
         });
-        if plan(&renewal, &Options::default(), &inventory).is_ok_and(|plan| !plan.is_empty()) {
-            let signer = inventory
-                .certificate_use
-                .known()
-                .unwrap()
+        if plan(&renewal, &Options::default(), &self.simulator).is_ok_and(|plan| !plan.is_empty()) {
+            let signer = self
+                .simulator
+                .facts
+                .certificates
                 .authorities
                 .last()
                 .unwrap();
@@ -157,7 +146,7 @@ impl Cluster {
 /// the killed one or follows its abandonment.
 fn interrupt_everywhere(
     request: CertificateRequest,
-    start: Inventory,
+    start: WithCertificates,
     check_end: impl Fn(&Cluster),
 ) {
     let is_rotation = matches!(request, CertificateRequest::RotateCa(_));
@@ -171,8 +160,8 @@ fn interrupt_everywhere(
         &first,
         &running.simulator.inventory,
     );
-    let found = running.simulator.inventory.certificate_use.known_mut();
-    found.unwrap().earlier_revival.clone_from(&first.steps);
+    let found = &mut running.simulator.facts.certificates;
+    found.earlier_revival.clone_from(&first.steps);
     for step in &first.steps {
         running.apply(step);
         for options in [&with_receipt, &Options::default()] {
@@ -215,7 +204,7 @@ fn renewals_can_be_killed_after_every_step() {
             ..usual
         };
         for pki in [usual, expired] {
-            interrupt_everywhere(CertificateRequest::RENEW_ALL, pki.inventory(), |end| {
+            interrupt_everywhere(CertificateRequest::RENEW_ALL, pki.cluster(), |end| {
                 assert_lasts_a_year(end, |_| true);
             });
         }
@@ -224,7 +213,7 @@ fn renewals_can_be_killed_after_every_step() {
             ..usual
         };
         let request = CertificateRequest::RenewCa { validity: None };
-        interrupt_everywhere(request, ending.inventory(), |end| {
+        interrupt_everywhere(request, ending.cluster(), |end| {
             assert_lasts_a_year(end, CertificateFacts::is_ca);
         });
     }
@@ -244,13 +233,13 @@ fn a_rotation_can_be_killed_after_every_step_and_replaces_only_its_own_ca() {
             has_keys,
             ..Pki::USUAL
         };
-        let mut start = pki.inventory();
+        let mut start = pki.cluster();
         prepare_rotation(&mut start, for_peers);
         let options = RotateOptions {
             for_peers,
             ..RotateOptions::default()
         };
-        let old_leaves = start.rotation_state.known().unwrap().old_leaves.clone();
+        let old_leaves = start.facts.etcd_ca.as_ref().unwrap().old_leaves.clone();
         interrupt_everywhere(CertificateRequest::RotateCa(options), start, |end| {
             for held in end.stored().certificates() {
                 assert!(
@@ -269,8 +258,8 @@ fn a_rotation_can_be_killed_after_every_step_and_replaces_only_its_own_ca() {
 
 #[test]
 fn a_rotation_stops_for_an_application_wherever_its_first_run_is_killed() {
-    let mut start = Pki::USUAL.inventory();
-    let stored = &mut start.certificate_use.known_mut().unwrap().stored;
+    let mut start = Pki::USUAL.cluster();
+    let stored = &mut start.facts.certificates.stored;
     let cert = std::path::PathBuf::from("/pki/clients/billing/client.crt");
     let deployed = stored.files[0].chains[0].clone();
     stored.files.push(CertificateFile {
@@ -318,7 +307,7 @@ fn a_rotation_stops_for_an_application_wherever_its_first_run_is_killed() {
 
 #[test]
 fn a_renewal_in_the_middle_of_a_rotation_cuts_no_member_off() {
-    let mut start = Pki::USUAL.inventory();
+    let mut start = Pki::USUAL.cluster();
     prepare_rotation(&mut start, false);
     let rotation = Request::Certificates(CertificateRequest::RotateCa(RotateOptions::default()));
     let options = Options::default();
@@ -332,11 +321,8 @@ fn a_renewal_in_the_middle_of_a_rotation_cuts_no_member_off() {
         ] {
             let mut killed = running.clone();
             killed.simulator.settle();
-            let Ok(renewal) = plan(
-                &Request::Certificates(renewal),
-                &options,
-                &killed.simulator.inventory,
-            ) else {
+            let Ok(renewal) = plan(&Request::Certificates(renewal), &options, &killed.simulator)
+            else {
                 continue;
             };
             renewal.steps.iter().for_each(|step| killed.apply(step));
@@ -349,7 +335,7 @@ fn a_renewal_in_the_middle_of_a_rotation_cuts_no_member_off() {
 
 #[test]
 fn a_rotation_leaves_no_etcd_behind_that_trusts_only_the_old_ca() {
-    let mut start = Pki::USUAL.inventory_on(4);
+    let mut start = Pki::USUAL.cluster_on(4);
     prepare_rotation(&mut start, false);
     let request = CertificateRequest::RotateCa(RotateOptions::default());
     if plan(
