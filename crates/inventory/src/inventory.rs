@@ -14,14 +14,9 @@ use serde::{Deserialize, Serialize};
 use crate::control_plane::ControlPlaneFacts;
 use crate::host_check::NodeCheckReport;
 use crate::host_files::HostFiles;
-use crate::issuance::Issuance;
 use crate::keys::RetiredCas;
 use crate::matching::node_of_member;
-use crate::node_setup::NodeSetup;
-use crate::nodes::NewCluster;
-use crate::nodes::{BareHosts, ClusterNodes, NodeChecks};
 use crate::programs::LintViolation;
-use crate::wiping::HostToWipe;
 use crate::{
     ApiserverRow, Certificates, Fact, HostFacts, JobRun, KubernetesView, LeaseRow, MemberConfig,
     OwnKubeconfig, Runs, Schedule,
@@ -72,21 +67,6 @@ pub struct Inventory {
     pub runs: Fact<Runs>,
     /// The node on which the cluster file expects the key of etcd's CA.
     pub ca_host: Fact<NodeName>,
-    #[serde(skip)]
-    pub issuance: Fact<Issuance>,
-    #[serde(skip)]
-    pub nodes: Fact<ClusterNodes>,
-    #[serde(skip)]
-    pub node_checks: Fact<NodeChecks>,
-    #[serde(skip)]
-    pub bare_hosts: Fact<BareHosts>,
-    #[serde(skip)]
-    pub new_cluster: Fact<NewCluster>,
-    #[serde(skip)]
-    pub node_setup: NodeSetup,
-    /// The hosts that `reset` takes back to bare.
-    #[serde(skip)]
-    pub wiping: BTreeMap<NodeName, HostToWipe>,
 }
 
 /// What the members tell only when they are asked separately.

@@ -6,7 +6,8 @@
 //! Invariant: a saved inventory holds no secret. The texts that planners edit are never saved.
 //!
 //! Some facts depend on the request, such as the hosts that are to join, the keys that sign, the
-//! nodes of `apply` and the snapshot of a restore. The command adds them, and they are never saved.
+//! nodes of `apply` and the snapshot of a restore. They are not in the [`Inventory`]: the command
+//! collects them, and gives them to its planner as an argument. They are never saved.
 //! The values of flags that may be secret are withheld from a saved inventory. The rules of `certs
 //! check` and `node check` read keys and whole files, so the collector applies them and records their
 //! results.

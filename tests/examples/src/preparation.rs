@@ -110,7 +110,6 @@ pub fn empty_setup(spec: &ClusterSpec, facts: &ClusterNodes) -> NodeSetup {
         ..unprepared_host()
     });
     NodeSetup {
-        master_settings: Fact::NotCollected,
         packages: Fact::Absent,
         preparation: Fact::Known(new_hosts.collect()),
         kubelet_units: Fact::Known(BTreeMap::new()),

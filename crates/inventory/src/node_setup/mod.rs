@@ -48,16 +48,14 @@ pub enum SetupPart {
     Components,
     /// `ClusterNodes::newcomers`.
     Newcomers,
-    /// `Inventory::wiping`, for the absent nodes.
+    /// What has to be wiped on the absent nodes.
     Leaving,
-    /// `Inventory::wiping`, for the absent hosts that have only run etcd.
+    /// What has to be wiped on the absent hosts that have only run etcd.
     Departed,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct NodeSetup {
-    /// What the manifests of the masters that can be reached say.
-    pub master_settings: Fact<Vec<MasterSettings>>,
     /// It is absent if the operator has brought no packages.
     pub packages: Fact<Vec<PackageHost>>,
     /// The hosts that have not joined.

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_inventory::{Access, Fact, HostFacts, Inventory, Unknown};
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId};
@@ -82,17 +81,4 @@ pub(crate) fn ensure_reached(host: &HostFacts) -> Result<(), Refusal> {
         )),
         Access::Refused(refusal) => Err(refusal.clone()),
     }
-}
-
-/// Returns what every phase of `apply` and `reset` needs: the cluster file and the nodes.
-///
-/// # Errors
-/// `fact-unknown`.
-pub fn require_nodes(inventory: &Inventory) -> Result<(&ClusterSpec, &ClusterNodes), Refusal> {
-    let declared = inventory.declared.as_ref();
-    let spec = declared.ok_or_else(|| not_collected("the cluster file"))?;
-    Ok((
-        spec,
-        require_present(&inventory.nodes, "the state of the nodes")?,
-    ))
 }

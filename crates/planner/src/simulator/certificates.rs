@@ -3,8 +3,9 @@
 use std::net::IpAddr;
 
 use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD};
-use etcdha_inventory::issuance::CaState;
+use etcdha_inventory::issuance::{CaState, Issuance};
 use etcdha_inventory::keys::{KeyFacts, RotationFacts};
+use etcdha_inventory::node_setup::NodeSetup;
 use etcdha_inventory::{Fact, Inventory, PairState};
 use etcdha_model::NodeName;
 use etcdha_pki::inspect::CertificateFacts;
@@ -40,25 +41,22 @@ impl CommandFacts for RotationFacts {
     }
 }
 
-pub(super) fn make_ca(inventory: &mut Inventory) {
-    if let Some(issuance) = inventory.issuance.known_mut() {
-        issuance.ca = CaState::Ready;
-        issuance.has_ca_certificate = true;
+impl CommandFacts for Issuance {
+    fn follow(&mut self, step: &Step, _: &mut Inventory) {
+        match &step.action {
+            Action::MakeCa(_) => {
+                self.ca = CaState::Ready;
+                self.has_ca_certificate = true;
+            }
+            Action::MakeLeaves(make) => make_leaves(self, make),
+            Action::InstallCa(install) => install_ca(self, install),
+            _ => {}
+        }
     }
 }
 
-pub(super) fn make_leaves(inventory: &mut Inventory, make: &MakeLeaves) {
-    for leaf in &make.leaves {
-        add_file(&mut inventory.node_setup, &leaf.on, &leaf.cert_path);
-        add_file(&mut inventory.node_setup, &leaf.on, &leaf.key_path);
-        set_names(inventory, leaf);
-    }
-    for node in inventory
-        .issuance
-        .known_mut()
-        .into_iter()
-        .flat_map(|it| &mut it.nodes)
-    {
+fn make_leaves(issuance: &mut Issuance, make: &MakeLeaves) {
+    for node in &mut issuance.nodes {
         for leaf in &mut node.leaves {
             let mut issued = make.leaves.iter();
             if issued.any(|new| new.on == node.on && new.cert_path == leaf.paths.cert) {
@@ -68,19 +66,25 @@ pub(super) fn make_leaves(inventory: &mut Inventory, make: &MakeLeaves) {
     }
 }
 
-pub(super) fn install_ca(inventory: &mut Inventory, install: &InstallCa) {
-    for target in &install.targets {
-        add_file(&mut inventory.node_setup, &target.on, &target.path);
-    }
-    for node in inventory
-        .issuance
-        .known_mut()
-        .into_iter()
-        .flat_map(|it| &mut it.nodes)
-    {
+fn install_ca(issuance: &mut Issuance, install: &InstallCa) {
+    for node in &mut issuance.nodes {
         if install.targets.iter().any(|target| target.on == node.on) {
             node.has_ca = Ok(true);
         }
+    }
+}
+
+pub(super) fn add_leaves(setup: &mut NodeSetup, make: &MakeLeaves) {
+    for leaf in &make.leaves {
+        add_file(setup, &leaf.on, &leaf.cert_path);
+        add_file(setup, &leaf.on, &leaf.key_path);
+        set_names(setup, leaf);
+    }
+}
+
+pub(super) fn add_ca(setup: &mut NodeSetup, install: &InstallCa) {
+    for target in &install.targets {
+        add_file(setup, &target.on, &target.path);
     }
 }
 
@@ -200,13 +204,8 @@ fn restart_program(found: &mut CertificateUse, node: Option<&NodeName>, name: &s
 }
 
 /// Gives a server's certificate the names of its successor.
-fn set_names(inventory: &mut Inventory, leaf: &LeafIssue) {
-    let all = inventory
-        .node_setup
-        .certificates
-        .known_mut()
-        .into_iter()
-        .flatten();
+fn set_names(setup: &mut NodeSetup, leaf: &LeafIssue) {
+    let all = setup.certificates.known_mut().into_iter().flatten();
     let replaced =
         all.filter(|found| found.node.as_str() == leaf.on && found.cert_path == leaf.cert_path);
     for (certificate, _) in replaced.flat_map(|found| &mut found.found) {

@@ -2,16 +2,15 @@
 
 use std::path::Path;
 
-use etcdha_inventory::Inventory;
-use etcdha_inventory::node_setup::{ConfiguredComponent, EncryptionState, FoundFile};
+use etcdha_inventory::node_setup::{ConfiguredComponent, EncryptionState, FoundFile, NodeSetup};
 use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_model::{ApiserverSpec, NodeName};
 use etcdha_steps::{
     ChangeComponent, CopyFromMaster, EncryptSecrets, ProveComponent, RecordSettings, Target,
 };
 
-pub(super) fn record(inventory: &mut Inventory, record: &RecordSettings) {
-    if let Some(settings) = inventory.node_setup.components.known_mut() {
+pub(super) fn record(setup: &mut NodeSetup, record: &RecordSettings) {
+    if let Some(settings) = setup.components.known_mut() {
         settings
             .recorded
             .insert(record.component, record.after.clone());
@@ -19,11 +18,11 @@ pub(super) fn record(inventory: &mut Inventory, record: &RecordSettings) {
 }
 
 /// The component has no process until its wait has ended.
-pub(super) fn change(inventory: &mut Inventory, on: Option<&NodeName>, change: &ChangeComponent) {
+pub(super) fn change(setup: &mut NodeSetup, on: Option<&NodeName>, change: &ChangeComponent) {
     let is_changed = |found: &&mut ConfiguredComponent| {
         change.manifest.path == *found.facts.component.manifest()
     };
-    let Some(found) = on_node(inventory, on).find(is_changed) else {
+    let Some(found) = on_node(setup, on).find(is_changed) else {
         return;
     };
     found.facts.manifest = Some(FoundFile {
@@ -41,15 +40,15 @@ pub(super) fn change(inventory: &mut Inventory, on: Option<&NodeName>, change: &
     found.processes.clear();
 }
 
-pub(super) fn start(inventory: &mut Inventory, on: Option<&NodeName>, proof: &ProveComponent) {
-    if let Some((settings, on)) = inventory.node_setup.components.known_mut().zip(on)
+pub(super) fn start(setup: &mut NodeSetup, on: Option<&NodeName>, proof: &ProveComponent) {
+    if let Some((settings, on)) = setup.components.known_mut().zip(on)
         && let Some(state @ EncryptionState::NeedsRestart) = settings.encryption.masters.get_mut(on)
         && matches!(proof.serves, etcdha_steps::Serves::Apiserver(_))
     {
         *state = EncryptionState::Encrypts;
     }
     if let Some(found) =
-        on_node(inventory, on).find(|found| found.facts.component.name() == proof.serves.program())
+        on_node(setup, on).find(|found| found.facts.component.name() == proof.serves.program())
     {
         let manifest = found.facts.manifest.as_ref();
         let pod =
@@ -59,8 +58,8 @@ pub(super) fn start(inventory: &mut Inventory, on: Option<&NodeName>, proof: &Pr
     }
 }
 
-pub(super) fn encrypt(inventory: &mut Inventory, on: Option<&NodeName>, step: &EncryptSecrets) {
-    if let Some((settings, on)) = inventory.node_setup.components.known_mut().zip(on) {
+pub(super) fn encrypt(setup: &mut NodeSetup, on: Option<&NodeName>, step: &EncryptSecrets) {
+    if let Some((settings, on)) = setup.components.known_mut().zip(on) {
         let state = if step.encrypts {
             EncryptionState::NeedsRestart
         } else {
@@ -72,9 +71,9 @@ pub(super) fn encrypt(inventory: &mut Inventory, on: Option<&NodeName>, step: &E
     }
 }
 
-pub(super) fn remove_history_mark(inventory: &mut Inventory, on: &Target, path: &Path) {
+pub(super) fn remove_history_mark(setup: &mut NodeSetup, on: &Target, path: &Path) {
     let mark = EncryptSecrets::history_mark(ApiserverSpec::ENCRYPTION_FILE.as_ref());
-    if let Some(settings) = inventory.node_setup.components.known_mut()
+    if let Some(settings) = setup.components.known_mut()
         && path.ends_with(mark)
     {
         let marked = &mut settings.encryption.with_history_mark;
@@ -82,8 +81,8 @@ pub(super) fn remove_history_mark(inventory: &mut Inventory, on: &Target, path: 
     }
 }
 
-pub(super) fn copy_key(inventory: &mut Inventory, on: Option<&NodeName>, copy: &CopyFromMaster) {
-    if let Some((settings, on)) = inventory.node_setup.components.known_mut().zip(on)
+pub(super) fn copy_key(setup: &mut NodeSetup, on: Option<&NodeName>, copy: &CopyFromMaster) {
+    if let Some((settings, on)) = setup.components.known_mut().zip(on)
         && copy
             .paths
             .iter()
@@ -94,18 +93,17 @@ pub(super) fn copy_key(inventory: &mut Inventory, on: Option<&NodeName>, copy: &
     }
 }
 
-pub(super) fn rewrite_secrets(inventory: &mut Inventory) {
-    if let Some(settings) = inventory.node_setup.components.known_mut() {
+pub(super) fn rewrite_secrets(setup: &mut NodeSetup) {
+    if let Some(settings) = setup.components.known_mut() {
         settings.encryption.is_complete = true;
     }
 }
 
 fn on_node<'a>(
-    inventory: &'a mut Inventory,
+    setup: &'a mut NodeSetup,
     on: Option<&'a NodeName>,
 ) -> impl Iterator<Item = &'a mut ConfiguredComponent> {
-    let all = inventory
-        .node_setup
+    let all = setup
         .components
         .known_mut()
         .into_iter()

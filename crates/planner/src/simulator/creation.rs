@@ -1,15 +1,22 @@
 //! The effect of steps on the hosts of a cluster that is being created.
 
 use etcdha_inventory::Inventory;
-use etcdha_model::NodeName;
-use etcdha_steps::{Action, InitPart};
+use etcdha_inventory::node_setup::NodeSetup;
+use etcdha_inventory::nodes::{BareHosts, ClusterNodes};
+use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_steps::{Action, InitPart, Step};
 
-use super::{nodes, services};
+use super::{CommandFacts, node_of, nodes, services};
 
-pub(super) fn apply(inventory: &mut Inventory, on: &NodeName, action: &Action) {
-    let (Some(spec), Some(hosts)) = (&inventory.declared, inventory.bare_hosts.known_mut()) else {
-        return;
-    };
+impl CommandFacts for BareHosts {
+    fn follow(&mut self, step: &Step, inventory: &mut Inventory) {
+        if let Some((spec, on)) = inventory.declared.as_ref().zip(node_of(step)) {
+            apply(self, spec, &on, &step.action);
+        }
+    }
+}
+
+fn apply(hosts: &mut BareHosts, spec: &ClusterSpec, on: &NodeName, action: &Action) {
     let service = &spec.etcd.service;
     if let Some(host) = hosts
         .external
@@ -32,13 +39,24 @@ pub(super) fn apply(inventory: &mut Inventory, on: &NodeName, action: &Action) {
             _ => {}
         }
     }
-    if let Action::KubeadmInit(init) = action
+}
+
+/// Turns the first master into a node that serves, if this step is `kubeadm init`.
+pub(crate) fn init_cluster(
+    inventory: &Inventory,
+    facts: &mut ClusterNodes,
+    setup: &mut NodeSetup,
+    step: &Step,
+) {
+    if let Action::KubeadmInit(init) = &step.action
         && init.part == InitPart::Cluster
+        && let Some(on) = &node_of(step)
     {
-        nodes::join(inventory, Some(on), true);
-        nodes::join(inventory, Some(on), false);
-        nodes::mark_master(inventory, Some(on));
-        services::join_node(&mut inventory.node_setup, on);
-        services::start_control_plane(&mut inventory.node_setup, on);
+        let spec = inventory.declared.as_ref();
+        nodes::join(facts, spec, Some(on), true);
+        nodes::join(facts, spec, Some(on), false);
+        nodes::mark_master(facts, Some(on));
+        services::join_node(setup, on);
+        services::start_control_plane(setup, on);
     }
 }

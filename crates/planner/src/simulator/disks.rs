@@ -46,7 +46,6 @@ fn make(inventory: &mut Inventory, on: &Target, path: &Path) {
 }
 
 pub(super) fn remove(inventory: &mut Inventory, on: &Target, path: &Path) {
-    super::components::remove_history_mark(inventory, on, path);
     set(inventory, on, path, FileFacts::default());
 }
 

@@ -2,12 +2,15 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::control_plane::ConfigMap;
+use etcdha_inventory::node_setup::NodeSetup;
+use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::kube_proxy::CONFIG_KEY;
 use etcdha_model::kubernetes::{NodeRemoval, Pod};
 use etcdha_steps::{
     ApplyAddon, FileExpectation, KubeProxyEdit, Plan, RecordRemoval, SpreadDns, UpdateKubeadmConfig,
 };
+use jiff::Timestamp;
 
 pub(super) fn update_kubeadm_config(inventory: &mut Inventory, update: &UpdateKubeadmConfig) {
     let view = inventory.kubernetes.known_mut();
@@ -15,9 +18,9 @@ pub(super) fn update_kubeadm_config(inventory: &mut Inventory, update: &UpdateKu
         config_map.before.clone_from(&update.after);
         config_map.after.clone_from(&update.after);
     }
-    let Some(nodes) = inventory.nodes.known_mut() else {
-        return;
-    };
+}
+
+pub(super) fn adopt_kubeadm_config(nodes: &mut ClusterNodes, update: &UpdateKubeadmConfig) {
     if let Ok((config, _)) = ClusterConfiguration::parse(&update.after) {
         let kubeadm = &mut nodes.kubeadm;
         if let Some(endpoint) = config.endpoint().and_then(|text| text.parse().ok()) {
@@ -34,10 +37,7 @@ pub(super) fn update_kubeadm_config(inventory: &mut Inventory, update: &UpdateKu
         .take_if(|planned| planned == update);
 }
 
-pub(super) fn edit_kube_proxy(inventory: &mut Inventory, edit: &KubeProxyEdit) {
-    let Some(nodes) = inventory.nodes.known_mut() else {
-        return;
-    };
+pub(super) fn edit_kube_proxy(nodes: &mut ClusterNodes, edit: &KubeProxyEdit) {
     let objects = &mut nodes.kube_proxy;
     if let Some(config) = edit.config(&objects.config_map) {
         objects.config_map["data"][CONFIG_KEY] = config.into();
@@ -52,38 +52,32 @@ pub(super) fn edit_kube_proxy(inventory: &mut Inventory, edit: &KubeProxyEdit) {
     }
 }
 
-pub(super) fn apply_addon(inventory: &mut Inventory, addon: &ApplyAddon) {
-    if let (Some(nodes), FileExpectation::Sha256 { hash }) =
-        (inventory.nodes.known_mut(), &addon.expect)
-    {
+pub(super) fn apply_addon(nodes: &mut ClusterNodes, addon: &ApplyAddon) {
+    if let FileExpectation::Sha256 { hash } = &addon.expect {
         nodes.addons[&addon.name] = hash.as_str().into();
     }
 }
 
-pub(super) fn record_removal(inventory: &mut Inventory, record: &RecordRemoval) {
+pub(super) fn record_removal(nodes: &mut ClusterNodes, record: &RecordRemoval, at: Timestamp) {
     let removal = NodeRemoval {
-        at: inventory.collected_at,
+        at,
         member: record.member,
     };
-    let mut absent = inventory
-        .nodes
-        .known_mut()
-        .into_iter()
-        .flat_map(|nodes| &mut nodes.absent);
+    let mut absent = nodes.absent.iter_mut();
     if let Some(node) = absent.find(|node| node.member.name == record.name) {
         node.removal = Some(removal);
     }
 }
 
 /// A node that has joined takes pods as soon as its network plugin runs.
-pub(super) fn add_node(inventory: &mut Inventory, name: &str) {
-    if let Some(found) = inventory.node_setup.dns.known_mut() {
+pub(super) fn add_node(setup: &mut NodeSetup, name: &str) {
+    if let Some(found) = setup.dns.known_mut() {
         found.suitable.push(name.to_owned());
     }
 }
 
-pub(super) fn spread_dns(inventory: &mut Inventory) {
-    let Some(found) = inventory.node_setup.dns.known_mut() else {
+pub(super) fn spread_dns(setup: &mut NodeSetup) {
+    let Some(found) = setup.dns.known_mut() else {
         return;
     };
     found

@@ -17,6 +17,7 @@ mod health;
 mod joining;
 mod kubernetes;
 mod members;
+mod node_setup;
 mod nodes;
 mod preparation;
 mod rebuilding;
@@ -32,6 +33,7 @@ use etcdha_model::{ClusterSpec, EtcdVersion, NodeName};
 use etcdha_steps::{Action, JoinPart, RestartMember, SetDrained, Step, Target};
 use jiff::Timestamp;
 
+pub(crate) use creation::init_cluster;
 pub use earlier::{changes_members, promoted, retired, serving_endpoints};
 
 /// What a member or an apiserver answers between the start of its process and the end of its wait.
@@ -95,19 +97,10 @@ impl<F: CommandFacts> Simulator<F> {
     fn change_inventory(&mut self, step: &Step) {
         let node = node_of(step);
         let (on, inventory) = (node.as_ref(), &mut self.inventory);
-        if let Some(host) = on.and_then(|name| inventory.wiping.get_mut(name)) {
-            wiping::apply(host, &step.action);
-        }
         if let Some(name) = on {
             health::apply(inventory, name, &step.action);
-            preparation::apply(&mut inventory.node_setup, name, &step.action);
-            services::apply(inventory, name, &step.action);
-            creation::apply(inventory, name, &step.action);
         }
         match &step.action {
-            Action::MakeCa(_) => certificates::make_ca(inventory),
-            Action::MakeLeaves(make) => certificates::make_leaves(inventory, make),
-            Action::InstallCa(install) => certificates::install_ca(inventory, install),
             Action::WriteFile(file) if step.on == Target::Operator => {
                 files::write_cluster_file(inventory, file);
                 disks::write(inventory, &step.on, &file.path, file.contents.as_bytes());
@@ -115,9 +108,9 @@ impl<F: CommandFacts> Simulator<F> {
             Action::WriteFile(file) => {
                 if let Some(host) = on.and_then(|name| inventory.host_mut(name)) {
                     files::write(host, file);
+                    services::balance(host, file);
                 }
                 disks::write(inventory, &step.on, &file.path, file.contents.as_bytes());
-                nodes::finish_election(inventory, step);
             }
             Action::PutFiles(put) => disks::put(inventory, &step.on, put),
             Action::RemoveFile(file) => disks::remove(inventory, &step.on, &file.path),
@@ -130,7 +123,6 @@ impl<F: CommandFacts> Simulator<F> {
                 if let Some(host) = host.filter(|host| host.process.known().is_none()) {
                     host.process = Fact::Known(files::next_process(host));
                 }
-                nodes::start_member(inventory, on);
             }
             Action::WaitCaughtUp(wait) => members::join(inventory, &wait.member, true),
             Action::Promote(promote) => members::join(inventory, &promote.member, false),
@@ -138,7 +130,6 @@ impl<F: CommandFacts> Simulator<F> {
             Action::RetireMember(retire) => {
                 joining::retire(inventory, on);
                 members::retire(inventory, retire);
-                nodes::retire_member(inventory, on);
             }
             Action::MoveLeader(transfer) => {
                 if let Some(view) = inventory.etcd.known_mut() {
@@ -158,57 +149,24 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::WaitApiserver(_)
             | Action::VerifyMembers(_) => self.settle(),
             Action::RepointApiserver(repoint) => joining::repoint(inventory, on, repoint),
-            Action::SetDrained(drain) => {
-                nodes::set_drained(inventory, on, drain);
-                self.set_drained(on, drain);
-            }
+            Action::SetDrained(drain) => self.set_drained(on, drain),
             Action::UpdateKubeadmConfig(update) => {
                 kubernetes::update_kubeadm_config(inventory, update);
             }
-            Action::EditKubeProxy(edit) => kubernetes::edit_kube_proxy(inventory, &edit.edit),
-            Action::ApplyAddon(addon) => kubernetes::apply_addon(inventory, addon),
-            Action::RecordRemoval(record) => kubernetes::record_removal(inventory, record),
-            Action::RecordSettings(record) => components::record(inventory, record),
-            Action::ChangeComponent(change) => components::change(inventory, on, change),
-            Action::ProveComponent(proof) => components::start(inventory, on, proof),
-            Action::EncryptSecrets(step) => components::encrypt(inventory, on, step),
-            Action::RewriteEncrypted(_) => components::rewrite_secrets(inventory),
-            Action::SpreadDns(_) => kubernetes::spread_dns(inventory),
             Action::SetKubeadmState(_) => {
                 if let Some(view) = inventory.kubernetes.known_mut() {
                     view.kubeadm_state = None;
                 }
             }
-            Action::BootstrapKubelet(step) => nodes::bootstrap_kubelet(inventory, on, step),
-            Action::SetServer(set) => nodes::set_server(inventory, on, set),
-            Action::PublishFrontend(step) => nodes::publish_frontend(inventory, step),
-            Action::SetConfigMapServer(set) => nodes::set_config_map_server(inventory, set),
-            Action::CopyFromMaster(copy) => {
-                nodes::copy_shared_files(inventory, on);
-                disks::copy(inventory, &step.on, copy);
-                components::copy_key(inventory, on, copy);
-            }
-            Action::KubeadmJoin(join) if join.part == JoinPart::Node => {
-                nodes::join(inventory, on, true);
-                kubernetes::add_node(inventory, &join.node);
-            }
-            Action::KubeadmJoin(_) => {
-                nodes::join(inventory, on, false);
-                joining::start_apiserver(inventory, on);
-            }
-            Action::MarkMaster(_) => nodes::mark_master(inventory, on),
-            Action::KubeadmReset(_) => nodes::reset(inventory, on),
-            Action::DeleteNode(delete) => {
-                nodes::set_saved_labels(inventory, &delete.name, delete.saves_labels);
-                nodes::delete(inventory, &delete.name);
-            }
-            Action::RestoreLabels(restore) => {
-                nodes::set_saved_labels(inventory, &restore.name, false);
-            }
-            Action::DeleteTokens(_) => nodes::delete_tokens(inventory),
+            Action::CopyFromMaster(copy) => disks::copy(inventory, &step.on, copy),
+            Action::KubeadmJoin(join) if join.part == JoinPart::Node => {}
+            Action::KubeadmJoin(_) => joining::start_apiserver(inventory, on),
             Action::SetService(set) => rebuilding::set_running(inventory, on, set.runs),
             // These change only the facts about certificates and keys.
-            Action::StoreCa(_)
+            Action::MakeCa(_)
+            | Action::MakeLeaves(_)
+            | Action::InstallCa(_)
+            | Action::StoreCa(_)
             | Action::RecordRotation(_)
             | Action::InstallKey(_)
             | Action::ReplaceCertificates(_) => {}
@@ -220,13 +178,31 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::StartService(_)
             | Action::SwapData(_)
             | Action::ProveRestored(_) => {}
+            // These change only the facts about the nodes.
+            Action::EditKubeProxy(_)
+            | Action::ApplyAddon(_)
+            | Action::RecordRemoval(_)
+            | Action::SetServer(_)
+            | Action::PublishFrontend(_)
+            | Action::SetConfigMapServer(_)
+            | Action::MarkMaster(_)
+            | Action::KubeadmReset(_)
+            | Action::DeleteNode(_)
+            | Action::RestoreLabels(_)
+            | Action::DeleteTokens(_) => {}
             // These matter only on a host that is being reset.
             Action::RemoveDir(_)
             | Action::CleanFrontend(_)
             | Action::KeepDirectory(_)
             | Action::DeleteSecrets(_) => {}
-            // These change only what `preparation` and `services` have applied above.
-            Action::CopySecret(_)
+            // These change only the setup of the nodes.
+            Action::RecordSettings(_)
+            | Action::ChangeComponent(_)
+            | Action::ProveComponent(_)
+            | Action::EncryptSecrets(_)
+            | Action::RewriteEncrypted(_)
+            | Action::SpreadDns(_)
+            | Action::CopySecret(_)
             | Action::InstallProgram(_)
             | Action::InstallFiles(_)
             | Action::EnableUnit(_)
@@ -238,6 +214,7 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::ReloadService(_) => {}
             // These change only what `health` has applied above, and the facts of commands.
             Action::RestartProgram(_)
+            | Action::BootstrapKubelet(_)
             | Action::ResumeProgram(_)
             | Action::ReviveService(_)
             | Action::GiveFiles(_) => {}

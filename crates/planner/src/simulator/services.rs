@@ -1,30 +1,22 @@
 //! The effect of steps on the front ends, the proxies and the backup jobs.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::schedule::{FollowerStatus, LastRun};
 use etcdha_inventory::node_setup::{
     FoundFile, FrontEndHost, HostProgram, JobHost, NodeSetup, ProxyHost, Services, UnitFacts,
 };
-use etcdha_inventory::{Fact, Inventory};
+use etcdha_inventory::{Fact, HostFacts};
 use etcdha_model::{Frontend, NodeName};
-use etcdha_steps::{Action, FirstSegment, JoinPart, SetService};
+use etcdha_steps::{Action, FirstSegment, JoinPart, SetService, WriteFile};
 use jiff::Timestamp;
 
 use crate::frontend_files::{UNIT, all_paths, config_path, is_hosts_file};
 
-pub(super) fn apply(inventory: &mut Inventory, on: &NodeName, action: &Action) {
-    let now = inventory.collected_at;
-    let setup = &mut inventory.node_setup;
+pub(super) fn apply(setup: &mut NodeSetup, on: &NodeName, action: &Action, now: Timestamp) {
     match action {
         Action::WriteFile(file) => {
             write(setup, on, &file.path, file.contents.as_bytes(), file.mode);
-            if file.path == config_path()
-                && let Ok(parsed) = Frontend::parse(&file.contents)
-            {
-                balance(inventory, on, &parsed.frontend);
-            }
         }
         Action::PutFiles(put) => {
             for file in put.files() {
@@ -188,26 +180,20 @@ fn write(setup: &mut NodeSetup, on: &NodeName, path: &Path, contents: &[u8], mod
     }
 }
 
-/// Records the servers of a node's front end for the phases that drain them.
-fn balance(inventory: &mut Inventory, on: &NodeName, frontend: &Frontend) {
-    if let Some(host) = inventory.host_mut(on) {
-        let servers = frontend
-            .services
-            .values()
-            .flat_map(|service| service.servers.keys().copied());
-        host.front_end = Fact::Known(servers.collect());
+/// Returns what a front end balances with this file, if that is its configuration.
+pub(super) fn frontend_in(file: &WriteFile) -> Option<Frontend> {
+    if file.path != config_path() {
+        return None;
     }
-    let mut nodes = inventory
-        .nodes
-        .known_mut()
-        .into_iter()
-        .flat_map(|facts| &mut facts.nodes);
-    if let Some(node) = nodes.find(|node| node.member.name == *on) {
-        node.frontend = frontend
-            .services
-            .keys()
-            .map(|key| SocketAddr::new(key.vip, key.port))
-            .collect();
+    Some(Frontend::parse(&file.contents).ok()?.frontend)
+}
+
+/// Records the servers of a node's front end for the phases that drain them.
+pub(super) fn balance(host: &mut HostFacts, file: &WriteFile) {
+    if let Some(frontend) = frontend_in(file) {
+        let services = frontend.services.values();
+        let servers = services.flat_map(|service| service.servers.keys().copied());
+        host.front_end = Fact::Known(servers.collect());
     }
 }
 

@@ -1,9 +1,23 @@
 //! The effect of steps on a host that is being reset.
 
-use etcdha_inventory::wiping::HostToWipe;
-use etcdha_steps::{Action, Supervisor};
+use std::collections::BTreeMap;
 
-pub(super) fn apply(host: &mut HostToWipe, action: &Action) {
+use etcdha_inventory::Inventory;
+use etcdha_inventory::wiping::HostToWipe;
+use etcdha_model::NodeName;
+use etcdha_steps::{Action, Step, Supervisor};
+
+use super::{CommandFacts, node_of};
+
+impl CommandFacts for BTreeMap<NodeName, HostToWipe> {
+    fn follow(&mut self, step: &Step, _: &mut Inventory) {
+        if let Some(host) = node_of(step).and_then(|name| self.get_mut(&name)) {
+            apply(host, &step.action);
+        }
+    }
+}
+
+fn apply(host: &mut HostToWipe, action: &Action) {
     host.job_removals.retain(|removal| removal != action);
     if let Action::KeepDirectory(kept) = action {
         host.last_copies.retain(|copy| copy != kept);

@@ -7,11 +7,12 @@ use etcdha_clients::apiserver::{KubeProxy, some_nodes_that_take};
 use etcdha_host::node::check::evaluate;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{kubeadm, parallel_map, tcp};
+use etcdha_inventory::Fact;
 use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::{ClusterNodes, NodeChecks, NodeFacts};
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{KubernetesVersion, NodeName};
+use etcdha_planner::commands::apply::ApplyFacts;
 use etcdha_planner::commands::apply::facts::no_apiserver;
 use etcdha_planner::commands::apply::kube_proxy::is_restart_planned;
 use etcdha_planner::commands::apply::masters::ensure_has_keys;
@@ -27,13 +28,13 @@ use crate::hosts::identity;
 use crate::node::check::{KUBELET_PORT, SlowProbes, observe_hosts};
 use crate::{Cluster, ObserveError};
 
-/// Returns an inventory of these nodes, with the facts for the guards of their hosts. With
+/// Returns the facts about these nodes, and those for the guards of their hosts. With
 /// [`Servers::Present`], as for `reset`, no host joins.
 pub(crate) async fn survey(
     request: &ApplyRequest,
     facts: &ClusterNodes,
     servers: Servers,
-) -> Result<Inventory, ObserveError> {
+) -> Result<(ApplyFacts, NodeChecks), ObserveError> {
     let spec = &request.spec;
     let mut checks = NodeChecks::default();
     if servers == Servers::Declared {
@@ -49,10 +50,7 @@ pub(crate) async fn survey(
     if let Some(source) = spec.member(&facts.source).filter(|_| needs_kubectl) {
         checks.has_kubectl = Fact::Known(kubeadm::has_kubectl(&spec.host(source))?);
     }
-    let mut inventory = request.empty_inventory();
-    inventory.nodes = Fact::Known(facts.clone());
-    inventory.node_checks = Fact::Known(checks);
-    Ok(inventory)
+    Ok((request.facts_about(Some(facts.clone())), checks))
 }
 
 async fn kube_proxy_rejection(
@@ -204,15 +202,16 @@ fn taken_address(
     Ok(open.map(|(address, _)| (*address, first.member.name.clone())))
 }
 
-/// Adds the proxies to an inventory from [`survey`], and tries their address if none is installed.
+/// Adds the proxies to the facts from [`survey`], and tries their address if none is installed.
 pub(crate) fn add_proxies(
     request: &ApplyRequest,
-    inventory: &mut Inventory,
+    observed: &mut ApplyFacts,
+    checks: &mut NodeChecks,
 ) -> Result<(), ObserveError> {
     let spec = &request.spec;
-    setup::add(request, &[SetupPart::Proxies], inventory)?;
-    let hosts = inventory
-        .node_setup
+    setup::add(request, &[SetupPart::Proxies], observed)?;
+    let hosts = observed
+        .setup
         .proxies
         .known()
         .map_or(&[][..], Vec::as_slice);
@@ -221,7 +220,6 @@ pub(crate) fn add_proxies(
     if is_new
         && let (Some(first), Some(outside)) = (first, spec.frontend.proxy.outside())
         && proxy::is_address_taken(&spec.node(first), outside)?
-        && let Some(checks) = inventory.node_checks.known_mut()
     {
         checks.sees_proxy_address = Some(first.name.clone());
     }

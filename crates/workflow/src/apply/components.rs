@@ -7,12 +7,12 @@ use etcdha_clients::apiserver::ApiError;
 use etcdha_host::{parallel_map, program, stat};
 use etcdha_inventory::node_setup::{ComponentSettings, ConfiguredComponent};
 use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
-use etcdha_inventory::{Fact, Inventory, Part};
+use etcdha_inventory::{Fact, Part};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::kubernetes::config_map_path;
 use etcdha_planner::commands::apply::components::{is_restart_due, without_deleted_flags};
 use etcdha_planner::commands::apply::facts::no_apiserver;
-use etcdha_planner::commands::apply::order;
+use etcdha_planner::commands::apply::{ApplyFacts, order};
 use etcdha_planner::rolling::Surroundings;
 use etcdha_steps::RecordSettings;
 
@@ -21,14 +21,14 @@ use crate::ObserveError;
 use crate::hosts::components;
 use crate::hosts::files::is_written_after_start;
 
-/// Adds the settings to an inventory of the nodes, and what a restart depends on if one is due.
+/// Adds the settings to the facts about the nodes, and what a restart depends on if one is due.
 pub(super) async fn add(
     request: &ApplyRequest,
-    inventory: &mut Inventory,
+    observed: &mut ApplyFacts,
 ) -> Result<(), ObserveError> {
     // A restore brings back the settings of its backup, and may lack the operator's files.
-    let Some(facts) = inventory.nodes.known().filter(|_| !request.is_restoring) else {
-        inventory.node_setup.components = Fact::Absent;
+    let Some(facts) = observed.nodes.as_ref().filter(|_| !request.is_restoring) else {
+        observed.setup.components = Fact::Absent;
         return Ok(());
     };
     let mut settings = Box::pin(read_record(request, facts)).await?;
@@ -54,9 +54,9 @@ pub(super) async fn add(
         // A member needs free space to be defragmented.
         let may_defragment = request.spec.apiserver.encrypt_secrets;
         parts.extend(may_defragment.then_some(Part::DataDirectories));
-        *inventory = request.with_members(inventory.clone(), &parts, &request.etcd()?)?;
+        observed.inventory = request.collect_members(&parts, &request.etcd()?)?;
     }
-    inventory.node_setup.components = if settings.found.is_empty() {
+    observed.setup.components = if settings.found.is_empty() {
         Fact::Absent
     } else {
         Fact::Known(settings)

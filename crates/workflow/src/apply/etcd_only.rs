@@ -12,7 +12,7 @@ use etcdha_model::{MemberSpec, NodeName, counted};
 use etcdha_planner::commands::apply::defaults::Defaults;
 use etcdha_planner::commands::apply::etcd_changes::postponed;
 use etcdha_planner::commands::apply::stage::Stage;
-use etcdha_planner::commands::apply::{create, etcd_only, order};
+use etcdha_planner::commands::apply::{ApplyFacts, create, etcd_only, order};
 
 use super::create::{Creation, etcd};
 use super::{ApplyRequest, Course, Planned, absent, declare, fields, observe, phase, preflight};
@@ -44,8 +44,8 @@ pub(super) async fn plan(
         etcd_only::ensure_first_use(holder.as_ref(), request.is_ca_pending)?;
         check_bare_hosts(&mut request, &mut hosts)?;
         let spec = request.spec.clone();
-        let inventory = etcd::inventory(&request, &hosts);
-        let (creation, _) = Box::pin(Creation::plan(request, inventory)).await?;
+        let bare = etcd::creation_facts(&request, &hosts);
+        let (creation, _) = Box::pin(Creation::plan(request, bare)).await?;
         let mut plan = creation.plan.clone();
         plan.headline = format!(
             "create cluster {} ({size}, etcd {})",
@@ -85,21 +85,21 @@ pub(crate) async fn plan_change(
     }
     let hosts = observe::etcd_hosts(spec, &preflight::reachable(spec))?;
     let absent = absent::without_kubernetes(&request)?;
-    let mut inventory = request.with_members(request.empty_inventory(), &order::NEEDS, &access)?;
-    let differing_fields = fields::check(&request, &mut inventory, is_new)?;
+    let observed = ApplyFacts::new(request.collect_members(&order::NEEDS, &access)?, None);
+    let differing_fields = fields::check(&request, &observed, is_new)?;
     let ordering = request.ordering(is_new);
     let options = request.rolling().options();
     let phases = if request.is_restoring {
         // A rebuild has set up the members itself, and leaves their former hosts alone.
         vec![order::Work::Nodes(Stage::Schedule)]
     } else {
-        order::of_etcd_only(&ordering, &options, &inventory, &hosts, &absent)?
+        order::of_etcd_only(&ordering, &options, &observed.inventory, &hosts, &absent)?
     };
     let mut later = Vec::new();
     if ordering.add.existing.no_restart {
-        later = postponed(&ordering, &options, &inventory, false)?;
+        later = postponed(&ordering, &options, &observed.inventory, false)?;
     }
-    let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), inventory, &access).await?;
+    let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), observed, &access).await?;
     change.plan.postponed = [later, differing_fields].concat();
     Ok(change)
 }

@@ -6,7 +6,7 @@ use etcdha_host::parallel_map;
 use etcdha_inventory::node_setup::MasterSettings;
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::{MemberSpec, Role};
-use etcdha_planner::commands::apply::fields;
+use etcdha_planner::commands::apply::{ApplyFacts, fields};
 use etcdha_steps::KubeadmJoin;
 use jiff::Timestamp;
 
@@ -18,15 +18,21 @@ use crate::{Cluster, ObserveError, Refusal};
 /// or restored, a run that is being finished, and a repair, which applies no field, are not held up.
 pub(super) fn check(
     request: &ApplyRequest,
-    inventory: &mut Inventory,
+    observed: &ApplyFacts,
     is_new: bool,
 ) -> Result<Vec<String>, Refusal> {
     if is_new || request.is_restoring || request.is_continued || request.repaired.is_some() {
         return Ok(Vec::new());
     }
-    add_masters(&request.spec, inventory);
+    let masters = read_masters(&request.spec);
     let no_restart = request.add.request.existing.no_restart;
-    fields::check(inventory, &request.inputs.kubeadm, no_restart)
+    fields::check(
+        &observed.inventory,
+        observed.nodes.as_ref(),
+        &masters,
+        &request.inputs.kubeadm,
+        no_restart,
+    )
 }
 
 /// With a wrong port or directory in the file, the cluster is not found at all. This returns the
@@ -45,8 +51,7 @@ pub(super) fn explain(spec: &Cluster, error: ObserveError) -> ObserveError {
             host.setup = Fact::Known(setup);
         }
     }
-    add_masters(spec, &mut inventory);
-    fields::why_not_found(&inventory).map_or(error, ObserveError::from)
+    fields::why_not_found(&inventory, &read_masters(spec)).map_or(error, ObserveError::from)
 }
 
 fn reachable_with(spec: &Cluster, role: Role) -> Vec<&MemberSpec> {
@@ -56,13 +61,13 @@ fn reachable_with(spec: &Cluster, role: Role) -> Vec<&MemberSpec> {
 }
 
 /// A manifest that can't be read says nothing.
-fn add_masters(spec: &Cluster, inventory: &mut Inventory) {
+fn read_masters(spec: &Cluster) -> Vec<MasterSettings> {
     // A file without masters may name them as members of a plain etcd.
     let role = match spec.control_planes().next() {
         Some(_) => Role::ControlPlane,
         None => Role::Etcd,
     };
-    let settings = parallel_map(reachable_with(spec, role), |member| {
+    parallel_map(reachable_with(spec, role), |member| {
         let node = spec.node(member);
         let read = |path| {
             node.read(Path::new(path))
@@ -72,6 +77,5 @@ fn add_masters(spec: &Cluster, inventory: &mut Inventory) {
         };
         let [apiserver, manager, _] = KubeadmJoin::MANIFESTS;
         MasterSettings::of(member.name.clone(), &read(apiserver), &read(manager))
-    });
-    inventory.node_setup.master_settings = Fact::Known(settings);
+    })
 }

@@ -38,11 +38,12 @@ use std::sync::Arc;
 use create::Creation;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::{Context, Events};
-use etcdha_inventory::nodes::is_node;
-use etcdha_inventory::{Fact, Inventory, Part};
+use etcdha_inventory::nodes::{ClusterNodes, is_node};
+use etcdha_inventory::{Inventory, Part};
 use etcdha_model::{NodeName, Topology, counted};
 use etcdha_planner::Planning;
 use etcdha_planner::commands::apply as planner;
+use etcdha_planner::commands::apply::ApplyFacts;
 use etcdha_planner::commands::apply::order::{self, OrderRequest};
 use etcdha_planner::commands::apply::still_used::Servers;
 use etcdha_planner::request::{Inputs, NodesRequest, RepointRequest, ServerSelection};
@@ -155,20 +156,18 @@ impl ApplyRequest {
         Inventory::new(Some(self.spec.spec.clone()), Timestamp::now())
     }
 
-    /// Adds the members to an inventory of the nodes.
-    fn with_members(
+    /// Returns the facts about these nodes, without those about the members and the setup.
+    pub(crate) fn facts_about(&self, nodes: Option<ClusterNodes>) -> ApplyFacts {
+        ApplyFacts::new(self.empty_inventory(), nodes)
+    }
+
+    fn collect_members(
         &self,
-        of_nodes: Inventory,
         parts: &[Part],
         access: &ClusterAccess,
     ) -> Result<Inventory, ObserveError> {
         let sources = Sources::for_change(Purpose::Change, &self.add, access);
-        Ok(Inventory {
-            nodes: of_nodes.nodes,
-            node_checks: of_nodes.node_checks,
-            node_setup: of_nodes.node_setup,
-            ..collect(sources, parts).with_etcd()?
-        })
+        Ok(collect(sources, parts).with_etcd()?)
     }
 
     /// Refuses a schedule that the hosts of a new cluster could not get.
@@ -283,27 +282,36 @@ pub(crate) async fn plan_change(
     }
     planner::absent::ensure_no_later_node(&facts, &request.remove_again)?;
     let mut notes = planner::preflight::check(&request.spec, &facts, &skipped)?;
-    let mut inventory = Box::pin(check_hosts::survey(&request, &facts, Servers::Declared)).await?;
-    notes.extend(planner::hosts::check(&request.planning(), &inventory)?);
-    check_hosts::add_proxies(&request, &mut inventory)?;
-    planner::front_end::check_proxies(&inventory)?;
+    let (mut observed, mut checks) =
+        Box::pin(check_hosts::survey(&request, &facts, Servers::Declared)).await?;
+    notes.extend(planner::hosts::check(
+        &request.planning(),
+        &observed,
+        &checks,
+    )?);
+    check_hosts::add_proxies(&request, &mut observed, &mut checks)?;
+    planner::front_end::check_proxies(&observed, &checks)?;
     facts.newcomers = Box::pin(newcomers::observe(&request, &facts)).await?;
     notes.extend(facts.newcomers.warnings.iter().cloned());
     let differences = facts.newcomers.differences.clone();
-    inventory.nodes = Fact::Known(facts);
+    observed.nodes = Some(facts);
     let access = request.etcd()?;
-    let mut inventory = request.with_members(inventory, &order::NEEDS, &access)?;
-    let differing_fields = fields::check(&request, &mut inventory, is_new)?;
+    observed.inventory = request.collect_members(&order::NEEDS, &access)?;
+    let differing_fields = fields::check(&request, &observed, is_new)?;
     let ordering = request.ordering(is_new);
     let options = request.rolling().options();
-    let phases = order::of_apply(&ordering, &options, &inventory)?;
+    let phases = order::of_apply(&ordering, &options, &observed)?;
     let mut postponed = Vec::new();
     if ordering.add.existing.no_restart {
         let is_repoint_due = Box::pin(is_repoint_due(&request, &access)).await?;
-        postponed =
-            planner::etcd_changes::postponed(&ordering, &options, &inventory, is_repoint_due)?;
+        postponed = planner::etcd_changes::postponed(
+            &ordering,
+            &options,
+            &observed.inventory,
+            is_repoint_due,
+        )?;
     }
-    let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), inventory, &access).await?;
+    let mut change = phase::plan_all(APPLY, phases, &Arc::new(request), observed, &access).await?;
     change.plan.notes.splice(0..0, notes);
     change
         .plan

@@ -7,12 +7,11 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::Context;
 use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::ClusterNodes;
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::RefusalId;
 use etcdha_planner::commands::apply::order::{Work, add_etcd_names};
 use etcdha_planner::commands::apply::stage::Stage;
-use etcdha_planner::commands::apply::{components, repair};
-use etcdha_planner::simulator::{changes_members, predict};
+use etcdha_planner::commands::apply::{ApplyFacts, components, repair};
+use etcdha_planner::simulator::changes_members;
 use etcdha_steps::{Plan, Step};
 use tokio::time::{Instant, sleep};
 
@@ -30,24 +29,24 @@ pub(crate) struct Phase {
     work: Work,
     request: Arc<ApplyRequest>,
     /// The state before the first phase, from which all phases are predicted.
-    initial: Arc<Inventory>,
+    initial: Arc<ApplyFacts>,
 }
 
-/// Plans these phases of `command`, and changes nothing. The inventory gets the facts that it lacks
+/// Plans these phases of `command`, and changes nothing. It collects the facts that are still missing
 /// for them, apart from the hosts that join, which the guards have needed before.
 pub(super) async fn plan_all(
     command: &str,
     mut works: Vec<Work>,
     request: &Arc<ApplyRequest>,
-    mut inventory: Inventory,
+    mut observed: ApplyFacts,
     access: &ClusterAccess,
 ) -> Result<MemberChange<Phase>, ObserveError> {
     works.retain(|work| request.repaired.is_none() || repair::needs(work));
     let mut parts = Vec::from_iter(works.iter().flat_map(Work::needs).copied());
     parts.retain(|part| *part != SetupPart::Newcomers);
-    Box::pin(setup::add_from_api(request, &parts, &mut inventory)).await?;
-    setup::add(request, &parts, &mut inventory)?;
-    let initial = Arc::new(inventory);
+    Box::pin(setup::add_from_api(request, &parts, &mut observed)).await?;
+    setup::add(request, &parts, &mut observed)?;
+    let initial = Arc::new(observed);
     let phases = works.into_iter().map(|work| Phase {
         work,
         request: Arc::clone(request),
@@ -62,32 +61,31 @@ pub(crate) fn plan_for_nodes(
     request: &ApplyRequest,
     facts: &ClusterNodes,
 ) -> Result<Plan, ObserveError> {
-    let mut inventory = request.empty_inventory();
-    inventory.nodes = Fact::Known(facts.clone());
-    setup::add(request, stage.needs(), &mut inventory)?;
-    Ok(stage.plan(&request.planning(), &inventory)?)
+    let mut observed = request.facts_about(Some(facts.clone()));
+    setup::add(request, stage.needs(), &mut observed)?;
+    Ok(stage.plan(&request.planning(), &observed)?)
 }
 
 impl Phase {
     /// Collects the facts for a phase whose turn has come.
-    async fn collect(&self, stage: &Stage) -> Result<Inventory, ObserveError> {
+    async fn collect(&self, stage: &Stage) -> Result<ApplyFacts, ObserveError> {
         let request = &self.request;
-        let mut inventory = request.empty_inventory();
+        let mut observed = request.facts_about(None);
         if !request.is_etcd_only() {
-            inventory.nodes = Fact::Known(Box::pin(observe::observe(request)).await?);
+            observed.nodes = Some(Box::pin(observe::observe(request)).await?);
         }
-        Box::pin(setup::add_from_api(request, stage.needs(), &mut inventory)).await?;
-        setup::add(request, stage.needs(), &mut inventory)?;
-        Ok(inventory)
+        Box::pin(setup::add_from_api(request, stage.needs(), &mut observed)).await?;
+        setup::add(request, stage.needs(), &mut observed)?;
+        Ok(observed)
     }
 
     fn on_nodes(
         &self,
         stage: &Stage,
-        inventory: &Inventory,
+        observed: &ApplyFacts,
         access: &ClusterAccess,
     ) -> Result<PlannedPhase<Summary>, ObserveError> {
-        let plan = stage.plan(&self.request.planning(), inventory)?;
+        let plan = stage.plan(&self.request.planning(), observed)?;
         Ok(self.with_context(plan, access))
     }
 
@@ -141,7 +139,7 @@ impl phases::Phase for Phase {
                 | Stage::Proxy,
             ) => false,
             Work::Nodes(Stage::Prepare | Stage::BypassProxy) => self.request.packages.is_some(),
-            Work::Nodes(Stage::Components) => self.initial.node_setup.components.known().is_some(),
+            Work::Nodes(Stage::Components) => self.initial.setup.components.known().is_some(),
             Work::Nodes(Stage::Schedule) => self.request.spec.backup.is_some(),
             _ => true,
         }
@@ -165,8 +163,8 @@ impl Predicted for Phase {
                 return Ok(self.with_context(plan, access));
             }
             Work::Nodes(stage) => {
-                let inventory = predict(Inventory::clone(&self.initial), earlier);
-                return self.on_nodes(stage, &inventory, access);
+                let observed = ApplyFacts::clone(&self.initial).predict(earlier);
+                return self.on_nodes(stage, &observed, access);
             }
             Work::Turns(change) => {
                 let plan = Box::pin(etcd_changes::plan(*change, request, access, earlier)).await?;
@@ -174,7 +172,7 @@ impl Predicted for Phase {
             }
             Work::Add(add) => {
                 let mut add = request.add.with(add.clone());
-                if let Some(nodes) = self.initial.nodes.known() {
+                if let Some(nodes) = &self.initial.nodes {
                     add_etcd_names(&mut add.spec, nodes);
                 }
                 members::Phase::Add(add)

@@ -5,6 +5,7 @@
 //!
 //! Invariant: etcd's data is set aside, never deleted.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -180,11 +181,11 @@ impl Reset {
         let hosts = parallel_map(members, |member| {
             wipe::observe(request, member, true, &spec.pki.host_dir, &self.members)
         });
-        let mut inventory = request.empty_inventory();
+        let mut wiping = BTreeMap::new();
         for (member, host) in members.iter().zip(hosts) {
-            inventory.wiping.insert(member.name.clone(), host?);
+            wiping.insert(member.name.clone(), host?);
         }
-        Ok(all_hosts(spec, &inventory, request.remove.wait_seconds))
+        Ok(all_hosts(spec, &wiping, request.remove.wait_seconds))
     }
 
     fn unprepare(&self) -> Result<Plan, ObserveError> {
@@ -192,8 +193,8 @@ impl Reset {
     }
 }
 
-/// Returns an inventory that says whether one of these hosts has another CA than the first master.
-fn compare_cas(request: &ApplyRequest, members: &[MemberSpec]) -> Result<Inventory, ObserveError> {
+/// Finds out whether one of these hosts has another CA than the first master.
+fn compare_cas(request: &ApplyRequest, members: &[MemberSpec]) -> Result<NodeChecks, ObserveError> {
     let spec = &request.spec;
     let mut checks = NodeChecks::default();
     for master in identity::reachable(spec, spec.control_planes()) {
@@ -209,9 +210,7 @@ fn compare_cas(request: &ApplyRequest, members: &[MemberSpec]) -> Result<Invento
         }
         break;
     }
-    let mut inventory = request.empty_inventory();
-    inventory.node_checks = Fact::Known(checks);
-    Ok(inventory)
+    Ok(checks)
 }
 
 /// Asks etcd for its members. Without a CA for that, it looks for their processes instead.
@@ -254,11 +253,12 @@ async fn plan_leaving(
     request.are_absent_named = true;
     let access = request.etcd()?;
     let facts = Box::pin(observe::observe(&request)).await?;
-    let inventory = Box::pin(check_hosts::survey(&request, &facts, Servers::Present)).await?;
-    let warnings = hosts::check_leaving(&inventory, Servers::Present)?;
-    let inventory = request.with_members(inventory, &[Part::Etcd], &access)?;
-    let phases = order::of_reset(&inventory)?;
-    let mut change = phase::plan_all(RESET, phases, &Arc::new(request), inventory, &access).await?;
+    let (mut observed, checks) =
+        Box::pin(check_hosts::survey(&request, &facts, Servers::Present)).await?;
+    let warnings = hosts::check_leaving(&observed, &checks, Servers::Present)?;
+    observed.inventory = request.collect_members(&[Part::Etcd], &access)?;
+    let phases = order::of_reset(&observed)?;
+    let mut change = phase::plan_all(RESET, phases, &Arc::new(request), observed, &access).await?;
     change.plan.notes.extend(warnings);
     Ok(change)
 }

@@ -6,18 +6,17 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, cluster_dns, nodes_that_take};
 use etcdha_host::{kubeadm, parallel_map};
+use etcdha_inventory::Fact;
 use etcdha_inventory::node_setup::{
     BackupJobs, DnsFacts, FrontEnds, KubeletUnit, Server, ServerCertificate, SetupPart,
 };
 use etcdha_inventory::nodes::{AbsentHost, ClusterNodes, NODE_CA, NodeFacts, is_node};
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::systemd::variables;
 use etcdha_model::{NodeName, Role};
 use etcdha_planner::commands::apply::certificates::declared_names;
-use etcdha_planner::commands::apply::front_end;
 use etcdha_planner::commands::apply::http_proxy::may_use_proxy;
+use etcdha_planner::commands::apply::{ApplyFacts, front_end};
 use etcdha_planner::commands::schedule::ScheduleRequest;
-use etcdha_planner::guards::known::require_nodes;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{ApplyRequest, absent, newcomers, observe, preflight, wipe};
@@ -37,19 +36,19 @@ const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) async fn add_from_api(
     request: &ApplyRequest,
     parts: &[SetupPart],
-    inventory: &mut Inventory,
+    observed: &mut ApplyFacts,
 ) -> Result<(), ObserveError> {
     if parts.contains(&SetupPart::Components) {
-        Box::pin(super::components::add(request, inventory)).await?;
+        Box::pin(super::components::add(request, observed)).await?;
     }
-    let Some(facts) = inventory.nodes.known_mut() else {
+    let Some(facts) = observed.nodes.as_mut() else {
         return Ok(());
     };
     if parts.contains(&SetupPart::Newcomers) {
         facts.newcomers = Box::pin(newcomers::observe(request, facts)).await?;
     }
     if parts.contains(&SetupPart::Dns) {
-        inventory.node_setup.dns = if facts.masters().count() < 2 {
+        observed.setup.dns = if facts.masters().count() < 2 {
             Fact::Absent
         } else {
             Fact::of(dns(&observe::access(request, facts)?).await.map(Some))
@@ -58,16 +57,16 @@ pub(super) async fn add_from_api(
     Ok(())
 }
 
-/// Adds those of the parts that are read from the hosts, unless the inventory has them already.
+/// Adds those of the parts that are read from the hosts, unless they are known already.
 pub(crate) fn add(
     request: &ApplyRequest,
     parts: &[SetupPart],
-    inventory: &mut Inventory,
+    observed: &mut ApplyFacts,
 ) -> Result<(), ObserveError> {
     let spec = &request.spec;
-    let mut setup = std::mem::take(&mut inventory.node_setup);
+    let mut setup = std::mem::take(&mut observed.setup);
     let mut wiping = BTreeMap::new();
-    let nodes = || require_nodes(inventory).map(|(_, nodes)| nodes);
+    let nodes = || observed.require_nodes().map(|(_, nodes)| nodes);
     let is_due = |part: SetupPart, is_lacking: bool| is_lacking && parts.contains(&part);
     if is_due(SetupPart::Packages, setup.packages.is_not_collected()) {
         let members = nodes()?.nodes.iter().map(|node| &node.member);
@@ -97,7 +96,7 @@ pub(crate) fn add(
         SetupPart::Certificates,
         setup.certificates.is_not_collected(),
     ) {
-        setup.certificates = Fact::Known(certificates(request, inventory.nodes.known())?);
+        setup.certificates = Fact::Known(certificates(request, observed.nodes.as_ref())?);
     }
     if is_due(SetupPart::FrontEnds, setup.front_ends.is_not_collected()) {
         setup.front_ends = front_ends(spec, nodes()?)?;
@@ -107,7 +106,7 @@ pub(crate) fn add(
         setup.proxies = Fact::Known(hosts.into_iter().collect::<Result<_, _>>()?);
     }
     if is_due(SetupPart::BackupJobs, setup.backup_jobs.is_not_collected()) {
-        setup.backup_jobs = Fact::Known(backup_jobs(request, inventory.nodes.known())?);
+        setup.backup_jobs = Fact::Known(backup_jobs(request, observed.nodes.as_ref())?);
     }
     if parts.contains(&SetupPart::Leaving) {
         let certificates_dir = nodes()?.kubeadm.config.certificates_dir();
@@ -121,8 +120,8 @@ pub(crate) fn add(
             wiping.extend(wipe::departed(request, member)?.map(|it| (member.name.clone(), it)));
         }
     }
-    inventory.node_setup = setup;
-    inventory.wiping.append(&mut wiping);
+    observed.setup = setup;
+    observed.wiping.append(&mut wiping);
     Ok(())
 }
 

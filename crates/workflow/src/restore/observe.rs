@@ -71,10 +71,10 @@ impl RebuildRun {
         let bare = first_master::observe(&apply, &request, &inventory, &facts.external)?;
         if let Some(bare) = bare.as_ref().filter(|bare| !bare.is_resumed) {
             let survey = check_hosts::survey(&apply, &bare.facts, Servers::Declared);
-            let mut surveyed = Box::pin(survey).await?;
-            hosts::check(&apply.planning(), &surveyed)?;
-            check_hosts::add_proxies(&apply, &mut surveyed)?;
-            check_proxies(&surveyed)?;
+            let (mut surveyed, mut checks) = Box::pin(survey).await?;
+            hosts::check(&apply.planning(), &surveyed, &checks)?;
+            check_hosts::add_proxies(&apply, &mut surveyed, &mut checks)?;
+            check_proxies(&surveyed, &checks)?;
         }
         facts.first_master = bare
             .as_ref()

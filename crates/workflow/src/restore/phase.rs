@@ -2,8 +2,8 @@
 //! steps need to run.
 
 use etcdha_engine::Context;
+use etcdha_inventory::Inventory;
 use etcdha_inventory::rebuilding::Rebuilding;
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_planner::commands::apply::creation;
 use etcdha_planner::commands::apply::external_etcd::Part;
 use etcdha_planner::commands::restore::rebuild::Phase;
@@ -21,12 +21,10 @@ impl phases::Phase for Phase {
 
     async fn plan_now(&self, run: &RebuildRun) -> Result<PlannedPhase<()>, ObserveError> {
         if *self == Self::EtcdCertificates && run.rebuild.request.backup.etcd_ca().is_some() {
-            let mut inventory = etcd::inventory(&run.apply, &run.facts.external);
-            if let Some(bare) = &run.bare {
-                inventory.nodes = Fact::Known(bare.facts.clone());
-            }
-            let authority = etcd::add_certificates(&run.apply, &mut inventory)?;
-            let plan = creation::Phase::Certificates.plan(&run.apply.planning(), &inventory)?;
+            let mut facts = etcd::creation_facts(&run.apply, &run.facts.external);
+            facts.apply.nodes = run.bare.as_ref().map(|bare| bare.facts.clone());
+            let authority = etcd::add_certificates(&run.apply, &mut facts)?;
+            let plan = creation::Phase::Certificates.plan(&run.apply.planning(), &facts)?;
             let mut planned = run.with_context(*self, plan);
             planned.context.authority = authority;
             return Ok(planned);
@@ -80,9 +78,9 @@ impl RebuildRun {
             Phase::FirstMaster => return first_master::front_ends(apply, bare).map(Some),
             _ => return Ok(None),
         };
-        let mut inventory = bare.inventory(apply);
-        setup::add(apply, shared.needs(), &mut inventory)?;
-        Ok(Some(shared.plan(&apply.planning(), &inventory)?))
+        let mut facts = bare.creation_facts(apply);
+        setup::add(apply, shared.needs(), &mut facts.apply)?;
+        Ok(Some(shared.plan(&apply.planning(), &facts)?))
     }
 
     fn with_context(&self, phase: Phase, mut plan: Plan) -> PlannedPhase<()> {

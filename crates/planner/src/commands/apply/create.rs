@@ -4,7 +4,6 @@
 
 use etcdha_formats::datadir::BootstrapCluster;
 use etcdha_formats::datadir::wal::empty_segment;
-use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::{BareHosts, ClusterNodes, EtcdHost, NodeFacts};
 use etcdha_manifest::bootstrap::joining_pod;
 use etcdha_manifest::{ClusterState, render};
@@ -14,7 +13,6 @@ use etcdha_steps::{Action, AddLearner, FirstMember, JoinTarget, Promote, Step};
 use super::external_etcd;
 use crate::Planning;
 use crate::credentials::ADMIN_CONF;
-use crate::guards::known::{not_collected, require_present};
 use crate::member_files::{DEFAULT_TOKEN, pod_config};
 use crate::request::{Backup, NodesRequest, Query, WorkflowRequest};
 
@@ -23,10 +21,12 @@ use crate::request::{Backup, NodesRequest, Query, WorkflowRequest};
 ///
 /// # Errors
 /// A host is or was part of a cluster, or etcd can't be started as declared.
-pub fn check(inventory: &Inventory, nodes: &[NodeFacts], allow_two: bool) -> Result<(), Refusal> {
-    let declared = inventory.declared.as_ref();
-    let spec = declared.ok_or_else(|| not_collected("the cluster file"))?;
-    let hosts: &BareHosts = require_present(&inventory.bare_hosts, "the state of the hosts")?;
+pub fn check(
+    spec: &ClusterSpec,
+    hosts: &BareHosts,
+    nodes: &[NodeFacts],
+    allow_two: bool,
+) -> Result<(), Refusal> {
     let is_used =
         |node: &&NodeFacts| node.has_joined() || node.has_etcd || node.manifests.contains(&true);
     let used = nodes.iter().filter(is_used).map(|node| &node.member.name);

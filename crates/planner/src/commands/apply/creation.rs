@@ -5,8 +5,7 @@
 //! cluster, which is never initialised again. etcdha writes the first member's log itself, so that member
 //! runs with `--initial-cluster-state=existing` from the start and is never restarted for it.
 
-use etcdha_inventory::Inventory;
-use etcdha_inventory::issuance::CaState;
+use etcdha_inventory::issuance::{CaState, Issuance};
 use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::{BareHosts, ClusterNodes, EtcdHost, Missing, NewCluster};
 use etcdha_model::{ClusterSpec, NodeName, Refusal};
@@ -15,12 +14,13 @@ use etcdha_steps::{Action, InitFiles, InitPart, KubeadmInit, Plan, Step, Transie
 use super::external_etcd::{self, Part, own_hosts};
 use super::order::add_etcd_names;
 use super::stage::{Stage, of_steps};
-use super::{addons, create, join};
+use super::{ApplyFacts, addons, create, join};
 use crate::Planning;
 use crate::commands::frontend::proxy;
 use crate::commands::issue;
-use crate::guards::known::{require, require_nodes, require_present};
+use crate::guards::known::{not_collected, require, require_present};
 use crate::request::{Existing, IssueRequest, NodesRequest};
+use crate::simulator::{CommandFacts, init_cluster};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -53,6 +53,37 @@ pub fn phases(spec: &ClusterSpec) -> Vec<Phase> {
         phases.extend([Phase::Ca, Phase::Init]);
     }
     phases
+}
+
+/// What the phases of a creation are planned from.
+#[derive(Clone, Debug)]
+pub struct CreationFacts {
+    pub apply: ApplyFacts,
+    pub hosts: BareHosts,
+    /// An etcd without Kubernetes has no first master.
+    pub cluster: Option<NewCluster>,
+    /// It is collected only for [`Phase::Certificates`].
+    pub issuance: Option<Issuance>,
+}
+
+impl CreationFacts {
+    /// Returns the facts as they will be after these steps.
+    #[must_use]
+    pub fn predict(mut self, steps: &[Step]) -> Self {
+        for step in steps {
+            // No member restarts during a creation, so no step leaves anything pending for the next one.
+            self.apply = self.apply.predict(std::slice::from_ref(step));
+            let apply = &mut self.apply;
+            self.hosts.follow(step, &mut apply.inventory);
+            if let Some(issuance) = &mut self.issuance {
+                issuance.follow(step, &mut apply.inventory);
+            }
+            if let Some(nodes) = &mut apply.nodes {
+                init_cluster(&apply.inventory, nodes, &mut apply.setup, step);
+            }
+        }
+        self
+    }
 }
 
 impl Phase {
@@ -90,39 +121,44 @@ impl Phase {
     pub fn plan(
         self,
         request: &Planning<NodesRequest>,
-        inventory: &Inventory,
+        creation: &CreationFacts,
     ) -> Result<Plan, Refusal> {
-        let hosts = require_present(&inventory.bare_hosts, "the state of the hosts")?;
-        let cluster = || require_present(&inventory.new_cluster, "the first master");
+        let (observed, hosts) = (&creation.apply, &creation.hosts);
+        let cluster = || {
+            creation
+                .cluster
+                .as_ref()
+                .ok_or_else(|| not_collected("the first master"))
+        };
         let plan = match self {
-            Self::Packages => Stage::Packages.plan(request, inventory)?,
+            Self::Packages => Stage::Packages.plan(request, observed)?,
             // A host on which `kubeadm init` has begun would fail these checks now.
             Self::Preflight if cluster()?.is_resumed => Plan::default(),
-            Self::Preflight => Stage::Preflight.plan(request, inventory)?,
+            Self::Preflight => Stage::Preflight.plan(request, observed)?,
             Self::Prepare => {
-                let mut plan = Stage::Prepare.plan(request, inventory)?;
+                let mut plan = Stage::Prepare.plan(request, observed)?;
                 plan.steps
-                    .extend(Stage::BypassProxy.plan(request, inventory)?.steps);
+                    .extend(Stage::BypassProxy.plan(request, observed)?.steps);
                 plan
             }
-            Self::Declare => Stage::Declare.plan(request, inventory)?,
-            Self::Certificates => certificates(request, inventory, hosts)?,
+            Self::Declare => Stage::Declare.plan(request, observed)?,
+            Self::Certificates => certificates(request, creation)?,
             Self::External(part) => {
                 of_steps(external_etcd::plan(&request.spec, &hosts.external, part)?)
             }
             Self::Ca => {
                 ensure_etcd_is_unused(cluster()?, hosts)?;
-                of_steps(vec![init(inventory, InitPart::Ca)?])
+                of_steps(vec![init(observed, cluster()?, InitPart::Ca)?])
             }
             Self::Init => {
                 // The first master needs only its own part of the front end.
-                let mut plan = Stage::Frontend.plan(request, inventory)?;
-                let (_, facts) = require_nodes(inventory)?;
+                let mut plan = Stage::Frontend.plan(request, observed)?;
+                let (_, facts) = observed.require_nodes()?;
                 // The earlier steps may still run beside `kubeadm init`, which needs these files.
                 plan.steps
                     .splice(0..0, super::components::first_files(request, facts)?);
                 plan.steps
-                    .push(init(inventory, InitPart::Cluster)?.independent());
+                    .push(init(observed, cluster()?, InitPart::Cluster)?.independent());
                 plan
             }
         };
@@ -158,11 +194,12 @@ pub fn certificate_holders(
 
 fn certificates(
     request: &Planning<NodesRequest>,
-    inventory: &Inventory,
-    hosts: &BareHosts,
+    creation: &CreationFacts,
 ) -> Result<Plan, Refusal> {
-    let mut found = require_present(&inventory.issuance, "etcd's certificates")?.clone();
-    let (spec, _) = certificate_holders(&request.spec, inventory.nodes.known(), &hosts.external)?;
+    let (observed, hosts) = (&creation.apply, &creation.hosts);
+    let found = creation.issuance.clone();
+    let mut found = found.ok_or_else(|| not_collected("etcd's certificates"))?;
+    let (spec, _) = certificate_holders(&request.spec, observed.nodes.as_ref(), &hosts.external)?;
     // A CA that the file names is never made, except where `apply` itself has said it would be.
     let is_first = !found.has_ca_certificate && hosts.external.iter().all(|host| !host.has_data);
     if is_first
@@ -219,9 +256,8 @@ fn ensure_etcd_is_unused(cluster: &NewCluster, hosts: &BareHosts) -> Result<(), 
     }
 }
 
-fn init(inventory: &Inventory, part: InitPart) -> Result<Step, Refusal> {
-    let (_, facts) = require_nodes(inventory)?;
-    let cluster = require_present(&inventory.new_cluster, "the first master")?;
+fn init(observed: &ApplyFacts, cluster: &NewCluster, part: InitPart) -> Result<Step, Refusal> {
+    let (_, facts) = observed.require_nodes()?;
     let files = InitFiles {
         config: cluster.config.text(),
         etcd: cluster.first_member.clone(),
@@ -237,9 +273,9 @@ fn init(inventory: &Inventory, part: InitPart) -> Result<Step, Refusal> {
 }
 
 /// The main steps by which the other nodes join.
-pub fn outline(request: &Planning<NodesRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
-    let proxies = require_present(&inventory.node_setup.proxies, "the state of the proxies")?;
-    let mut facts = require_nodes(inventory)?.1.clone();
+pub fn outline(request: &Planning<NodesRequest>, observed: &ApplyFacts) -> Result<Plan, Refusal> {
+    let proxies = require_present(&observed.setup.proxies, "the state of the proxies")?;
+    let mut facts = observed.require_nodes()?.1.clone();
     facts.nodes.retain(|node| node.member.name != facts.source);
     for node in facts.nodes.iter().filter(|it| it.is_new_master()) {
         let missing = Missing {

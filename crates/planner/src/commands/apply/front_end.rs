@@ -1,17 +1,16 @@
 //! Plans the front ends of the nodes, and the proxies for clients outside the cluster.
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::NodeSetup;
-use etcdha_inventory::nodes::ClusterNodes;
+use etcdha_inventory::nodes::{ClusterNodes, NodeChecks};
 use etcdha_model::{ApiserverUrl, ClusterSpec, Host, Refusal};
 use etcdha_steps::{Plan, Step};
 
-use super::clients;
 use super::stage::of_steps;
+use super::{ApplyFacts, clients};
 use crate::commands::frontend::install::{InstallRequest, plan_with_ca};
 use crate::commands::frontend::proxy;
 use crate::frontend_files::FrontendKind;
-use crate::guards::known::{require_nodes, require_present};
+use crate::guards::known::require_present;
 
 /// Longest wait for keepalived to give the address to a proxy, in seconds.
 const PROXY_TIMEOUT: u64 = 60;
@@ -79,9 +78,8 @@ pub(super) fn start_proxies(
 ///
 /// # Errors
 /// A host is unfit for them, or their address is taken.
-pub fn check_proxies(inventory: &Inventory) -> Result<(), Refusal> {
-    let (spec, _) = require_nodes(inventory)?;
-    let hosts = require_present(&inventory.node_setup.proxies, "the state of the proxies")?;
-    let checks = require_present(&inventory.node_checks, "the state of the hosts")?;
+pub fn check_proxies(observed: &ApplyFacts, checks: &NodeChecks) -> Result<(), Refusal> {
+    let (spec, _) = observed.require_nodes()?;
+    let hosts = require_present(&observed.setup.proxies, "the state of the proxies")?;
     proxy::check(spec, hosts, checks.sees_proxy_address.as_ref())
 }

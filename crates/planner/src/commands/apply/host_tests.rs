@@ -9,7 +9,7 @@ use etcdha_model::host::{Account, Finding, Rule};
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, Severity, Topology};
 
 use super::tests::{listed, request, stock};
-use super::{create, hosts, reset};
+use super::{ApplyFacts, create, hosts, reset};
 
 fn violation(rule: Rule, number: u64) -> Finding {
     Finding {
@@ -40,11 +40,10 @@ fn check(change: fn(&mut ClusterNodes, &mut NodeChecks)) -> Result<Vec<String>, 
     change(&mut facts, &mut checks);
     let inventory = Inventory {
         declared: Some(spec_with_endpoint()),
-        nodes: Fact::Known(facts),
-        node_checks: Fact::Known(checks),
         ..Inventory::default()
     };
-    hosts::check(&request(), &inventory).map_err(|refusal| refusal.id)
+    let observed = ApplyFacts::new(inventory, Some(facts));
+    hosts::check(&request(), &observed, &checks).map_err(|refusal| refusal.id)
 }
 
 #[test]
@@ -224,13 +223,8 @@ fn no_cluster_is_created_beside_the_remains_of_another() {
             has_systemd: true,
         });
         change(&mut spec, &mut hosts);
-        let inventory = Inventory {
-            declared: Some(spec),
-            bare_hosts: Fact::Known(hosts),
-            ..Inventory::default()
-        };
         let refused = |nodes| {
-            create::check(&inventory, nodes, false)
+            create::check(&spec, &hosts, nodes, false)
                 .err()
                 .map(|refusal| refusal.id)
         };
@@ -262,12 +256,12 @@ fn a_cluster_ends_only_if_no_member_is_left_without_a_quorum() {
         .for_each(|host| host.process = Fact::Absent);
     assert_eq!(refused(&found), None);
 
-    found.node_checks = Fact::Known(NodeChecks {
+    let checks = NodeChecks {
         foreign: Some((name(2), name(1))),
         ..NodeChecks::default()
-    });
+    };
     assert_eq!(
-        reset::ensure_one_cluster(&found).unwrap_err().id,
+        reset::ensure_one_cluster(&checks).unwrap_err().id,
         RefusalId::HostOfOtherCluster
     );
 }

@@ -1,15 +1,15 @@
 //! Refuses hosts that can't join or leave, and warns of what only the leaving ones do.
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::{ClusterNodes, NodeChecks, NodeFacts};
 use etcdha_model::host::{Finding, Rule};
 use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{KubernetesVersion, MemberSpec, Refusal, RefusalId, Severity};
 
+use super::ApplyFacts;
 use super::preflight::check_programs;
 use super::still_used::{self, Servers};
 use crate::Planning;
-use crate::guards::known::{not_collected, require_nodes, require_present};
+use crate::guards::known::{not_collected, require_present};
 use crate::request::{NodesRequest, SnapshotRequest};
 
 /// Returns the first refusal of `apply` that applies, or else warnings for the plan.
@@ -18,10 +18,10 @@ use crate::request::{NodesRequest, SnapshotRequest};
 /// That refusal.
 pub fn check(
     request: &Planning<NodesRequest>,
-    inventory: &Inventory,
+    observed: &ApplyFacts,
+    checks: &NodeChecks,
 ) -> Result<Vec<String>, Refusal> {
-    let (_, facts) = require_nodes(inventory)?;
-    let checks = require_present(&inventory.node_checks, "the state of the hosts")?;
+    let (_, facts) = observed.require_nodes()?;
     for node in facts.new_nodes() {
         ensure_programs(
             checks,
@@ -50,7 +50,7 @@ pub fn check(
                    namespace kube-system from it";
         return Err(Refusal::new(RefusalId::PodRejected, what, fix));
     }
-    let mut warnings = check_leaving(inventory, Servers::Declared)?;
+    let mut warnings = check_leaving(observed, checks, Servers::Declared)?;
     warnings.extend(still_used::single_holder_warning(facts, checks));
     Ok(warnings)
 }
@@ -59,9 +59,12 @@ pub fn check(
 ///
 /// # Errors
 /// One of them can't be drained or reset, or the others depend on it.
-pub fn check_leaving(inventory: &Inventory, servers: Servers) -> Result<Vec<String>, Refusal> {
-    let (spec, facts) = require_nodes(inventory)?;
-    let checks = require_present(&inventory.node_checks, "the state of the hosts")?;
+pub fn check_leaving(
+    observed: &ApplyFacts,
+    checks: &NodeChecks,
+    servers: Servers,
+) -> Result<Vec<String>, Refusal> {
+    let (spec, facts) = observed.require_nodes()?;
     for absent in &facts.absent {
         let member = &absent.member;
         if absent.has_joined() {

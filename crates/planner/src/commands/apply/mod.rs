@@ -32,6 +32,7 @@ pub mod kube_proxy;
 pub mod kubelet;
 pub mod masters;
 pub mod newcomers;
+mod observed;
 pub mod order;
 pub mod preflight;
 pub mod preparation;
@@ -42,3 +43,5 @@ pub mod still_used;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod wipe;
+
+pub use observed::ApplyFacts;

@@ -56,11 +56,11 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, Topology};
 
 use super::etcd_changes::{self, EtcdChange};
 use super::stage::Stage;
-use super::{absent, clients};
+use super::{ApplyFacts, absent, clients};
 use crate::Options;
 use crate::commands::add::is_restart_due;
 use crate::guards::health::ensure_user_is_accepted;
-use crate::guards::known::{require_cluster, require_nodes};
+use crate::guards::known::require_cluster;
 use crate::request::{AddRequest, RestartInApply};
 
 /// The parts of the inventory that [`of_apply`] reads, besides the nodes.
@@ -103,10 +103,10 @@ pub struct OrderRequest {
 pub fn of_apply(
     request: &OrderRequest,
     options: &Options,
-    inventory: &Inventory,
+    observed: &ApplyFacts,
 ) -> Result<Vec<Work>, Refusal> {
-    let (spec, facts) = require_nodes(inventory)?;
-    let (_, view) = require_cluster(inventory)?;
+    let (spec, facts) = observed.require_nodes()?;
+    let (_, view) = require_cluster(&observed.inventory)?;
     ensure_user_is_accepted(view)?;
     let mut phases = Vec::new();
     if !request.is_new {
@@ -129,7 +129,11 @@ pub fn of_apply(
         Work::Nodes(Stage::Join),
     ]);
     let (dead, healthy) = departures(spec, &facts.absent, view);
-    let has_due_restart = is_restart_due(view, &inventory.member_configs(), request.was_restarting);
+    let has_due_restart = is_restart_due(
+        view,
+        &observed.inventory.member_configs(),
+        request.was_restarting,
+    );
     let (growth, restart) = growth(spec, facts, view, &request.add, has_due_restart);
     phases.extend(dead.into_iter().chain(growth));
     phases.extend([
@@ -148,7 +152,7 @@ pub fn of_apply(
             .encrypt_secrets
             .then_some(Work::Nodes(Stage::Encryption)),
     );
-    phases.extend(last_phases(request, options, inventory)?);
+    phases.extend(last_phases(request, options, &observed.inventory)?);
     Ok(phases)
 }
 
@@ -197,9 +201,9 @@ fn last_phases(
 ///
 /// # Errors
 /// etcd does not accept the user.
-pub fn of_reset(inventory: &Inventory) -> Result<Vec<Work>, Refusal> {
-    let (spec, facts) = require_nodes(inventory)?;
-    let (_, view) = require_cluster(inventory)?;
+pub fn of_reset(observed: &ApplyFacts) -> Result<Vec<Work>, Refusal> {
+    let (spec, facts) = observed.require_nodes()?;
+    let (_, view) = require_cluster(&observed.inventory)?;
     ensure_user_is_accepted(view)?;
     let (dead, healthy) = departures(spec, &facts.absent, view);
     Ok([vec![Work::Nodes(Stage::DeleteNodes)], dead, healthy].concat())

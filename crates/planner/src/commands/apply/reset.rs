@@ -1,19 +1,19 @@
 //! What `reset` refuses before it wipes hosts.
 
 use etcdha_inventory::matching::node_of_member;
+use etcdha_inventory::nodes::NodeChecks;
 use etcdha_inventory::{Fact, Inventory, MANIFEST_DIR};
 use etcdha_model::{ClusterSpec, MemberSpec, Refusal, RefusalId, advice};
 
 use crate::guards::health::rejected_by;
-use crate::guards::known::{require, require_host, require_present};
+use crate::guards::known::{require, require_host};
 use crate::request::Request;
 
 /// A wrong address in the file must not wipe a node of another cluster.
 ///
 /// # Errors
 /// `host-of-other-cluster`.
-pub fn ensure_one_cluster(inventory: &Inventory) -> Result<(), Refusal> {
-    let checks = require_present(&inventory.node_checks, "the state of the hosts")?;
+pub fn ensure_one_cluster(checks: &NodeChecks) -> Result<(), Refusal> {
     let Some((node, master)) = &checks.foreign else {
         return Ok(());
     };

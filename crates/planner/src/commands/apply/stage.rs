@@ -1,19 +1,17 @@
 //! The phases of `apply` and `reset` other than the changes of etcd's members. Each plans only what is
 //! missing.
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::{NodeSetup, Server, SetupPart};
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal};
 use etcdha_steps::{Action, Plan, SetDrained, Step, Target};
 
 use super::{
-    absent, addons, backups, certificates, clients, dns, front_end, http_proxy, join, kube_proxy,
-    preparation, repair, wipe,
+    ApplyFacts, absent, addons, backups, certificates, clients, dns, front_end, http_proxy, join,
+    kube_proxy, preparation, repair, wipe,
 };
 use crate::Planning;
 use crate::commands::frontend::published;
-use crate::guards::known::require_nodes;
 use crate::request::NodesRequest;
 
 /// A phase that is planned from what is known about the nodes.
@@ -138,12 +136,12 @@ impl Stage {
     pub fn plan(
         &self,
         request: &Planning<NodesRequest>,
-        inventory: &Inventory,
+        observed: &ApplyFacts,
     ) -> Result<Plan, Refusal> {
         let spec = &request.spec;
-        let setup = &inventory.node_setup;
+        let setup = &observed.setup;
         // An etcd without Kubernetes has some of these phases, but no nodes.
-        let nodes = || require_nodes(inventory).map(|(_, nodes)| nodes);
+        let nodes = || observed.require_nodes().map(|(_, nodes)| nodes);
         let mut plan = match self {
             Self::Packages => preparation::packages(request, nodes()?, setup)?,
             Self::Preflight => of_steps(join::preflight(request, nodes()?)),
@@ -167,15 +165,15 @@ impl Stage {
             Self::SpreadDns => dns::plan(request, nodes()?, setup)?,
             Self::RestoreApiservers => of_steps(undrain(nodes()?)),
             Self::Drain(name) => of_steps(Vec::from_iter(absent::drain(request, nodes()?, name))),
-            Self::Reset(name) => of_steps(wipe::absent_node(inventory, name)?),
-            Self::Departures(unreached) => wipe::departed_hosts(spec, inventory, unreached),
+            Self::Reset(name) => of_steps(wipe::absent_node(observed, name)?),
+            Self::Departures(unreached) => wipe::departed_hosts(spec, observed, unreached),
             Self::MemberCertificates => of_steps(certificates::plan(
                 spec,
                 setup,
                 &[Server::Member, Server::Peer],
             )?),
-            Self::Components => super::components::plan(request, inventory)?,
-            Self::Encryption => super::components::encryption::plan(request, inventory)?,
+            Self::Components => super::components::plan(request, observed)?,
+            Self::Encryption => super::components::encryption::plan(request, observed)?,
             Self::Schedule => backups::plan(request, setup)?,
         };
         if let Some(broken) = &request.repaired {

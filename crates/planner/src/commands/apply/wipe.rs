@@ -2,9 +2,9 @@
 //!
 //! Invariant: etcd's data is set aside before `kubeadm reset`, which would delete it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::nodes::is_node;
 use etcdha_inventory::wiping::{HostToWipe, MemberToWipe, NodeToWipe};
 use etcdha_model::{
@@ -14,9 +14,10 @@ use etcdha_steps::{
     Action, CleanFrontend, KubeadmReset, Plan, RemoveDir, RetireMember, Step, Supervisor,
 };
 
+use super::ApplyFacts;
 use super::absent::{delete_node, joined};
 use crate::commands::departure;
-use crate::guards::known::{not_collected, require_nodes};
+use crate::guards::known::not_collected;
 
 /// The backup jobs go first, because they would fail from then on. Their snapshots stay.
 pub fn plan(
@@ -55,12 +56,12 @@ pub fn deleted_keys<'a>(spec: &ClusterSpec, action: &'a Action) -> Option<&'a Pa
 }
 
 /// Plans the reset of an absent node that has left etcd, and the deletion of its Node.
-pub(super) fn absent_node(inventory: &Inventory, name: &NodeName) -> Result<Vec<Step>, Refusal> {
-    let (spec, facts) = require_nodes(inventory)?;
+pub(super) fn absent_node(observed: &ApplyFacts, name: &NodeName) -> Result<Vec<Step>, Refusal> {
+    let (spec, facts) = observed.require_nodes()?;
     let Some(absent) = joined(facts, name) else {
         return Ok(Vec::new());
     };
-    let host = inventory.wiping.get(name);
+    let host = observed.wiping.get(name);
     let host = host.ok_or_else(|| not_collected(format_args!("the host of {name}")))?;
     let mut actions = plan(spec, &absent.member, host, 0);
     actions.extend(delete_node(facts, absent));
@@ -74,7 +75,7 @@ pub(super) fn absent_node(inventory: &Inventory, name: &NodeName) -> Result<Vec<
 /// leave in this run, and can't be reached.
 pub(super) fn departed_hosts(
     spec: &ClusterSpec,
-    inventory: &Inventory,
+    observed: &ApplyFacts,
     unreached: &[NodeName],
 ) -> Plan {
     let mut plan = Plan::default();
@@ -83,7 +84,7 @@ pub(super) fn departed_hosts(
         if unreached.contains(name) {
             plan.notes.push(departure::still_held(spec, member));
         }
-        if let Some(host) = inventory.wiping.get(name).filter(|_| !is_node(member)) {
+        if let Some(host) = observed.wiping.get(name).filter(|_| !is_node(member)) {
             let actions = departure::actions(host);
             let warning = departure::kept_keys(name, host).filter(|_| !actions.is_empty());
             plan.notes.extend(warning);
@@ -94,11 +95,15 @@ pub(super) fn departed_hosts(
     plan
 }
 
-/// Plans the wiping of all hosts that were collected for it. They need no running cluster.
-pub fn all_hosts(spec: &ClusterSpec, inventory: &Inventory, wait_seconds: u64) -> Plan {
+/// Plans the wiping of these hosts. They need no running cluster.
+pub fn all_hosts(
+    spec: &ClusterSpec,
+    hosts: &BTreeMap<NodeName, HostToWipe>,
+    wait_seconds: u64,
+) -> Plan {
     let mut steps = Vec::new();
     for member in &spec.members {
-        if let Some(host) = inventory.wiping.get(&member.name) {
+        if let Some(host) = hosts.get(&member.name) {
             let actions = plan(spec, member, host, wait_seconds).into_iter();
             steps.extend(actions.map(|action| Step::new(&member.name, action).independent()));
         }

@@ -1,9 +1,9 @@
 //! Tests of the planner of `certs gen` and `certs renew`.
 
 use etcdha_examples::{MASTERS_AND_WORKER, name, templates};
+use etcdha_inventory::Inventory;
 use etcdha_inventory::PairState;
 use etcdha_inventory::issuance::{CaState, Issuance, KeyState, LeafState, NodeCerts, Retained};
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::CaFiles;
 use etcdha_pki::CertificateKind;
 
@@ -11,7 +11,7 @@ use crate::Planning;
 use crate::commands::tests::planning;
 use crate::member_files::pair_in;
 use crate::request::{Existing, IssueRequest};
-use crate::simulator::predict;
+use crate::simulator::predict_with;
 
 fn request(existing: Existing) -> Planning<IssueRequest> {
     let request = IssueRequest {
@@ -84,13 +84,9 @@ fn after_a_kill_only_what_is_missing_is_issued() {
     let request = request(Existing::Keep);
     let all = super::plan(&request, &facts).unwrap().steps;
     assert_eq!(all.len(), 3);
-    let inventory = Inventory {
-        issuance: Fact::Known(facts),
-        ..Inventory::default()
-    };
     for done in 1..=all.len() {
-        let killed = predict(inventory.clone(), &all[..done]);
-        let rest = super::plan(&request, killed.issuance.known().unwrap()).unwrap();
+        let (_, killed) = predict_with(Inventory::default(), facts.clone(), &all[..done]);
+        let rest = super::plan(&request, &killed).unwrap();
         assert_eq!(rest.steps, all[done..]);
     }
 }

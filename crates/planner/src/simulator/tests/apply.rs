@@ -1,25 +1,26 @@
 //! Kills `apply` after every step while it grows one master to three, and runs it again.
 
 use etcdha_examples::{POD, empty_hosts, empty_setup, inventory, name, spec_with_endpoint, view};
+use etcdha_inventory::joining::Joining;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
-use etcdha_inventory::{Fact, Inventory, Runs};
-use etcdha_model::{EtcdSpec, MemberId, MemberSpec, RefusalId, Topology};
-use etcdha_steps::{Action, JoinPart, Step};
+use etcdha_inventory::{Fact, Runs};
+use etcdha_model::{EtcdSpec, MemberId, MemberSpec, Refusal, RefusalId, Topology};
+use etcdha_steps::{Action, JoinPart, Plan, Step};
 
-use super::membership::clusters::Cluster;
 use super::membership::commands::plan_request;
+use crate::commands::apply::ApplyFacts;
 use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_announcement, upgrade_to};
 use crate::commands::apply::order::{self, OrderRequest, Work};
 use crate::commands::apply::stage::Stage;
 use crate::commands::apply::tests::{finished, join, listed, request, stock};
 use crate::commands::release::needs_snapshot;
 use crate::request::{AddRequest, RemoveRequest};
-use crate::simulator::Simulator;
+use crate::simulator::{CommandFacts, Simulator};
 use crate::{Options, Request};
 
 const ENDPOINT: &str = "api.prod.internal:6443";
 
-fn cluster(mut facts: ClusterNodes, members: &[(u64, bool)]) -> Inventory {
+fn cluster(mut facts: ClusterNodes, members: &[(u64, bool)]) -> ApplyFacts {
     let mut spec = spec_with_endpoint();
     spec.etcd = EtcdSpec::for_version("3.5.16".parse().unwrap());
     let mut inventory = inventory(&spec, view(members), POD);
@@ -27,16 +28,25 @@ fn cluster(mut facts: ClusterNodes, members: &[(u64, bool)]) -> Inventory {
     facts.etcd_hosts = hosts
         .map(|(member, node)| (member.clone(), node.has_etcd))
         .collect();
-    inventory.node_setup = empty_setup(&spec, &facts);
-    inventory.nodes = Fact::Known(facts);
     inventory.runs = Fact::Known(Runs::default());
-    inventory
+    ApplyFacts {
+        setup: empty_setup(&spec, &facts),
+        ..ApplyFacts::new(inventory, Some(facts))
+    }
 }
 
-/// Returns the cluster with two hosts that are free to join.
-fn with_free_hosts(inventory: Inventory) -> Cluster {
-    let joining = empty_hosts(inventory.declared.as_ref().unwrap(), &[name(2), name(3)]);
-    Simulator::with(inventory, joining)
+/// Returns the two hosts that are free to join.
+fn free_hosts() -> Joining {
+    empty_hosts(&spec_with_endpoint(), &[name(2), name(3)])
+}
+
+fn plan_members(
+    request: &Request,
+    observed: &ApplyFacts,
+    joining: &Joining,
+) -> Result<Plan, Refusal> {
+    let cluster = Simulator::with(observed.inventory.clone(), joining.clone());
+    plan_request(request, &Options::default(), &cluster)
 }
 
 fn order_request() -> OrderRequest {
@@ -48,15 +58,16 @@ fn order_request() -> OrderRequest {
     }
 }
 
-fn phases(inventory: &Inventory, no_restart: bool) -> Vec<Work> {
+fn phases(observed: &ApplyFacts, no_restart: bool) -> Vec<Work> {
     let mut request = order_request();
     request.add.existing.no_restart = no_restart;
-    order::of_apply(&request, &Options::default(), inventory).unwrap()
+    order::of_apply(&request, &Options::default(), observed).unwrap()
 }
 
 /// One run, with what it has proven so far.
 struct Run {
-    simulator: Cluster,
+    observed: ApplyFacts,
+    joining: Joining,
     /// The nodes that have reached the endpoint.
     connected: Vec<String>,
     /// The masters whose last component serves.
@@ -66,9 +77,10 @@ struct Run {
 }
 
 impl Run {
-    fn new(simulator: Cluster, steps_left: usize) -> Self {
+    fn new(observed: ApplyFacts, joining: Joining, steps_left: usize) -> Self {
         Self {
-            simulator,
+            observed,
+            joining,
             connected: Vec::new(),
             serving: Vec::new(),
             steps_left,
@@ -77,17 +89,14 @@ impl Run {
 
     /// Plans each phase when its turn comes. Returns false if the run was killed.
     fn finishes(&mut self) -> bool {
-        for work in phases(&self.simulator.inventory, true) {
-            let inventory = &self.simulator.inventory;
+        for work in phases(&self.observed, true) {
             let plan = match work {
-                Work::Nodes(stage) => stage.plan(&request(), inventory),
-                Work::Add(add) => {
-                    plan_request(&Request::Add(add), &Options::default(), &self.simulator)
-                }
-                Work::Remove { who, .. } => plan_request(
+                Work::Nodes(stage) => stage.plan(&request(), &self.observed),
+                Work::Add(add) => plan_members(&Request::Add(add), &self.observed, &self.joining),
+                Work::Remove { who, .. } => plan_members(
                     &Request::Remove(RemoveRequest::new(&who)),
-                    &Options::default(),
-                    &self.simulator,
+                    &self.observed,
+                    &self.joining,
                 ),
                 other => panic!("{other:?}"),
             };
@@ -97,7 +106,9 @@ impl Run {
                 };
                 self.steps_left = left;
                 self.check(&step);
-                self.simulator.apply(&step);
+                let before = std::mem::take(&mut self.observed);
+                self.observed = before.predict(std::slice::from_ref(&step));
+                self.joining.follow(&step, &mut self.observed.inventory);
             }
         }
         true
@@ -105,8 +116,8 @@ impl Run {
 
     fn check(&mut self, step: &Step) {
         let on = step.on.to_string();
-        let inventory = &self.simulator.inventory;
-        let facts = inventory.nodes.known().unwrap();
+        let inventory = &self.observed.inventory;
+        let facts = self.observed.nodes.as_ref().unwrap();
         let node = || {
             facts
                 .nodes
@@ -164,21 +175,21 @@ fn after_a_kill_at_any_step_the_next_run_finishes_and_the_last_has_nothing_to_do
         facts.nodes[1].listed = (leftovers & 4 != 0).then(|| listed("m2", true));
         let start = cluster(facts, &[(1, true)]);
         for steps in 0.. {
-            let mut killed = Run::new(with_free_hosts(start.clone()), steps);
+            let mut killed = Run::new(start.clone(), free_hosts(), steps);
             let is_last = killed.finishes();
-            let mut next = Run::new(killed.simulator, usize::MAX);
+            let mut next = Run::new(killed.observed, killed.joining, usize::MAX);
             assert!(next.finishes());
-            let end = &next.simulator.inventory;
-            let facts = end.nodes.known().unwrap();
+            let end = &next.observed;
+            let facts = end.nodes.as_ref().unwrap();
             assert!(
                 facts
                     .masters()
                     .all(|master| master.is_marked() && master.has_apiserver())
             );
             assert!(facts.nodes.iter().all(|node| node.drained.is_empty()));
-            assert_eq!(end.etcd.known().unwrap().voters().count(), 3);
+            assert_eq!(end.inventory.etcd.known().unwrap().voters().count(), 3);
             assert!(
-                Run::new(next.simulator, 0).finishes(),
+                Run::new(next.observed, next.joining, 0).finishes(),
                 "after {steps} steps"
             );
             if is_last {
@@ -199,27 +210,27 @@ fn a_reinstalled_master_is_replaced_wherever_a_run_is_killed() {
     }
     facts.nodes[1].listed = Some(listed("m2", true));
     let mut start = cluster(facts, &[(1, true), (2, false), (3, true)]);
-    let lost = start.host_mut(&name(2)).unwrap();
+    let lost = start.inventory.host_mut(&name(2)).unwrap();
     (lost.setup, lost.process, lost.start_file) = (Fact::Absent, Fact::Absent, Fact::Absent);
     for steps in 0.. {
-        let mut killed = Run::new(with_free_hosts(start.clone()), steps);
+        let mut killed = Run::new(start.clone(), free_hosts(), steps);
         let is_last = killed.finishes();
-        let mut next = Run::new(killed.simulator, usize::MAX);
+        let mut next = Run::new(killed.observed, killed.joining, usize::MAX);
         assert!(next.finishes());
-        let end = &next.simulator.inventory;
-        let view = end.etcd.known().unwrap();
+        let end = &next.observed;
+        let view = end.inventory.etcd.known().unwrap();
         assert_eq!(view.voters().filter(|voter| voter.is_healthy()).count(), 3);
         assert_eq!(view.members.len(), 3);
-        assert_eq!(end.nodes.known().unwrap().saved_labels, [""; 0]);
+        assert_eq!(end.nodes.as_ref().unwrap().saved_labels, [""; 0]);
         assert!(
             end.nodes
-                .known()
+                .as_ref()
                 .unwrap()
                 .masters()
                 .all(|master| master.is_marked() && master.has_apiserver())
         );
         assert!(
-            Run::new(next.simulator, 0).finishes(),
+            Run::new(next.observed, next.joining, 0).finishes(),
             "after {steps} steps"
         );
         if is_last {
@@ -246,11 +257,11 @@ fn dead_members_leave_before_new_ones_join_and_healthy_ones_after() {
             host,
         });
     }
-    let inventory = cluster(
+    let observed = cluster(
         facts,
         &[(1, true), (2, true), (3, false), (4, false), (5, true)],
     );
-    let changes = phases(&inventory, false)
+    let changes = phases(&observed, false)
         .into_iter()
         .filter_map(|work| match work {
             Work::Remove { who, absent } => {
@@ -289,13 +300,15 @@ fn an_absent_entry_removes_no_node_that_has_joined_after_its_removal() {
             joined_at: joined_at.map(|text| text.parse().unwrap()),
         });
         let count = if member.is_some() { 4 } else { 3 };
-        let mut inventory = cluster(facts, &Vec::from_iter((1..=count).map(|id| (id, true))));
+        let mut observed = cluster(facts, &Vec::from_iter((1..=count).map(|id| (id, true))));
         if let Some(id) = member {
-            inventory.etcd.known_mut().unwrap().members[3].info.id = MemberId(id);
+            observed.inventory.etcd.known_mut().unwrap().members[3]
+                .info
+                .id = MemberId(id);
         }
         let mut request = order_request();
         request.remove_again.extend(is_named.then(|| name(4)));
-        let phases = order::of_apply(&request, &Options::default(), &inventory);
+        let phases = order::of_apply(&request, &Options::default(), &observed);
         let is_record = |work: &Work| matches!(work, Work::Nodes(Stage::RecordRemovals(_)));
         phases
             .map(|phases| phases.iter().any(is_record))
@@ -319,23 +332,23 @@ fn an_absent_entry_removes_no_node_that_has_joined_after_its_removal() {
 
 #[test]
 fn one_run_changes_the_members_and_then_the_release() {
-    let mut inventory = cluster(stock(), &[(1, true)]);
+    let mut observed = cluster(stock(), &[(1, true)]);
     let add = Request::Add(AddRequest::new(vec![name(2), name(3)]));
-    let growth = plan_request(
-        &add,
-        &Options::default(),
-        &with_free_hosts(inventory.clone()),
-    )
-    .unwrap();
+    let growth = plan_members(&add, &observed, &free_hosts()).unwrap();
     let etcd = EtcdSpec::for_version("3.5.30".parse().unwrap());
-    inventory.declared.as_mut().unwrap().etcd = etcd.clone();
-    let all = phases(&inventory, false);
+    observed.inventory.declared.as_mut().unwrap().etcd = etcd.clone();
+    let all = phases(&observed, false);
     assert!(all.iter().any(|work| matches!(work, Work::Add(_))));
     let [release, settings] = [EtcdChange::Release, EtcdChange::Settings].map(Work::Turns);
     assert!(all.ends_with(&[release, settings, Work::Nodes(Stage::Schedule)]));
 
     let announce = |etcd: &EtcdSpec, earlier: &[Step]| {
-        upgrade_announcement(&inventory, &upgrade_to(etcd), &Options::default(), earlier)
+        upgrade_announcement(
+            &observed.inventory,
+            &upgrade_to(etcd),
+            &Options::default(),
+            earlier,
+        )
     };
     let plan = announce(&etcd, &growth.steps).unwrap();
     assert!(needs_snapshot(&plan));

@@ -12,10 +12,10 @@ use etcdha_model::{ClusterSpec, MemberSpec, Topology};
 use etcdha_steps::{Action, InitPart, Step};
 use jiff::Timestamp;
 
+use crate::commands::apply::creation::CreationFacts;
 use crate::commands::apply::tests::{bare, request, stock};
-use crate::commands::apply::{create, creation, first_master};
+use crate::commands::apply::{ApplyFacts, create, creation, first_master};
 use crate::commands::issue::tests::issuance;
-use crate::simulator::predict;
 
 fn spec(masters: usize, workers: usize, external: usize) -> ClusterSpec {
     let topology = if external == 0 { "stacked" } else { "external" };
@@ -50,7 +50,7 @@ fn spec(masters: usize, workers: usize, external: usize) -> ClusterSpec {
     ClusterSpec::parse(&text).unwrap().spec
 }
 
-fn bare_hosts(spec: &ClusterSpec) -> Inventory {
+fn bare_hosts(spec: &ClusterSpec) -> CreationFacts {
     let host = |member: &MemberSpec| EtcdHost {
         member: member.clone(),
         has_data: false,
@@ -62,16 +62,21 @@ fn bare_hosts(spec: &ClusterSpec) -> Inventory {
         has_systemd: true,
         preparations: Vec::new(),
     };
-    let mut inventory = Inventory::new(Some(spec.clone()), Timestamp::UNIX_EPOCH);
+    let inventory = Inventory::new(Some(spec.clone()), Timestamp::UNIX_EPOCH);
     let external = spec
         .etcd_members()
         .filter(|_| spec.topology == Topology::External);
-    inventory.bare_hosts = Fact::Known(BareHosts {
+    let hosts = BareHosts {
         external: external.map(host).collect(),
         keys_in_etcd: Fact::Known(0),
         ..BareHosts::default()
-    });
-    inventory.issuance = Fact::Known(issuance());
+    };
+    let mut start = CreationFacts {
+        apply: ApplyFacts::new(inventory, None),
+        hosts,
+        cluster: None,
+        issuance: Some(issuance()),
+    };
     if let Some(first) = spec.control_planes().next() {
         let mut facts = stock();
         facts.nodes = spec
@@ -84,20 +89,20 @@ fn bare_hosts(spec: &ClusterSpec) -> Inventory {
             first_master::configuration(spec.clone(), &UserConfig::default(), first, installed)
                 .unwrap();
         let first_member = create::first_member(spec, first).unwrap();
-        inventory.new_cluster = Fact::Known(NewCluster {
+        start.cluster = Some(NewCluster {
             config,
             first_member,
             is_resumed: false,
         });
-        inventory.node_setup = empty_setup(spec, &facts);
-        inventory.nodes = Fact::Known(facts);
+        start.apply.setup = empty_setup(spec, &facts);
+        start.apply.nodes = Some(facts);
     }
-    inventory
+    start
 }
 
 /// Asserts what must hold before a step runs.
-fn check(step: &Step, inventory: &Inventory) {
-    let external = &inventory.bare_hosts.known().unwrap().external;
+fn check(step: &Step, facts: &CreationFacts) {
+    let external = &facts.hosts.external;
     let has_files = |host: &EtcdHost| host.unit.is_some() && host.environment.is_some();
     match &step.action {
         Action::SetService(set) if set.unit.starts_with("etcd.") => {
@@ -116,7 +121,7 @@ fn check(step: &Step, inventory: &Inventory) {
                     .iter()
                     .any(|host| could_found_a_cluster(host, external.len()))
             );
-            let front_end = &inventory.node_setup.front_ends.known().unwrap().hosts[0];
+            let front_end = &facts.apply.setup.front_ends.known().unwrap().hosts[0];
             let names = String::from_utf8_lossy(&front_end.files[Path::new("/etc/hosts")].bytes);
             assert!(
                 init.part == InitPart::Ca || names.contains("api.prod.internal"),
@@ -134,17 +139,17 @@ fn could_found_a_cluster(host: &EtcdHost, members: usize) -> bool {
 }
 
 /// Plans each phase when its turn comes, and takes at most `limit` steps. Returns how many it took.
-fn create(spec: &ClusterSpec, inventory: &mut Inventory, limit: usize) -> usize {
+fn create(spec: &ClusterSpec, facts: &mut CreationFacts, limit: usize) -> usize {
     let mut planning = request();
     planning.spec = spec.clone();
     let mut count = 0;
     for phase in creation::phases(spec) {
-        for step in phase.plan(&planning, inventory).unwrap().steps {
+        for step in phase.plan(&planning, facts).unwrap().steps {
             if count == limit {
                 return count;
             }
-            check(&step, inventory);
-            *inventory = predict(std::mem::take(inventory), &[step]);
+            check(&step, facts);
+            *facts = facts.clone().predict(&[step]);
             count += 1;
         }
     }
@@ -161,21 +166,17 @@ fn after_a_kill_at_any_step_the_next_run_creates_the_same_cluster() {
             let spec = spec(masters, workers, external);
             let start = bare_hosts(&spec);
             for limit in 0..create(&spec, &mut start.clone(), usize::MAX) {
-                let mut inventory = start.clone();
-                create(&spec, &mut inventory, limit);
-                create(&spec, &mut inventory, usize::MAX);
-                let members = &inventory.bare_hosts.known().unwrap().external;
+                let mut facts = start.clone();
+                create(&spec, &mut facts, limit);
+                create(&spec, &mut facts, usize::MAX);
+                let members = &facts.hosts.external;
                 assert_eq!(members.len(), external);
                 assert!(
                     members
                         .iter()
                         .all(|host| host.has_member && !could_found_a_cluster(host, external))
                 );
-                let nodes = inventory
-                    .nodes
-                    .known()
-                    .into_iter()
-                    .flat_map(|facts| &facts.nodes);
+                let nodes = facts.apply.nodes.iter().flat_map(|all| &all.nodes);
                 assert_eq!(
                     nodes.filter(|node| node.has_apiserver()).count(),
                     masters.min(1)

@@ -8,7 +8,8 @@ use etcdha_examples::fields::{Case, Expected, Kind, cases, fields_of_schema};
 use etcdha_examples::{POD, add_apiservers, empty_setup, inventory, setup_of, templates, view};
 use etcdha_inventory::node_setup::{FoundFile, MasterSettings, Server, ServerCertificate};
 use etcdha_inventory::nodes::{ClusterNodes, Newcomers};
-use etcdha_inventory::{EtcdSetup, Fact, HostFacts, Inventory, Runs, StartFile};
+use etcdha_inventory::{EtcdSetup, Fact, HostFacts, Runs, StartFile};
+use etcdha_manifest::kubeadm::UserConfig;
 use etcdha_manifest::{ClusterState, EtcdService, render, render_unit};
 use etcdha_model::systemd::{Service, ServiceFile, Specifiers};
 use etcdha_model::{ClusterSpec, MemberSpec, ProxyMode, Refusal};
@@ -24,10 +25,9 @@ use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_to};
 use crate::commands::apply::inputs::{InputFiles, input_paths, parse_inputs};
 use crate::commands::apply::order::{self, OrderRequest, Work};
 use crate::commands::apply::tests::{join, request, stock};
-use crate::commands::apply::{facts, fields, preflight};
+use crate::commands::apply::{ApplyFacts, facts, fields, preflight};
 use crate::member_files::{pod_config, unit_config};
 use crate::request::AddRequest;
-use crate::simulator::predict;
 use crate::{Options, Request, commands};
 
 /// The files that every host has for its backup job.
@@ -187,9 +187,9 @@ fn certificates(spec: &ClusterSpec, now: jiff::Timestamp) -> Vec<ServerCertifica
     all
 }
 
-/// A running cluster.
+/// A running cluster, and what the manifests of its masters say.
 #[derive(Clone)]
-struct Cluster(Inventory);
+struct Cluster(ApplyFacts, Vec<MasterSettings>);
 
 impl Cluster {
     /// Returns the cluster that was set up from a file, after `apply` has done the rest.
@@ -210,12 +210,10 @@ impl Cluster {
         let nodes = nodes_of(&spec);
         let mut setup = empty_setup(&spec, &nodes);
         setup.certificates = Fact::Known(certificates(&spec, inventory.collected_at));
-        setup.master_settings = Fact::Known(Vec::from_iter(spec.control_planes().map(|master| {
-            MasterSettings {
-                port: Some(spec.apiserver.port.to_string()),
-                ..MasterSettings::of(master.name.clone(), b"", b"")
-            }
-        })));
+        let masters = Vec::from_iter(spec.control_planes().map(|master| MasterSettings {
+            port: Some(spec.apiserver.port.to_string()),
+            ..MasterSettings::of(master.name.clone(), b"", b"")
+        }));
         for host in &mut setup.backup_jobs.known_mut().unwrap().hosts {
             host.existing = JOB_FILES.map(PathBuf::from).into();
             host.apiserver_tls = Some(["/ca", "/cert", "/key"].map(PathBuf::from));
@@ -224,12 +222,13 @@ impl Cluster {
             setup.components = Fact::Known(stock_settings(&spec));
             add_apiservers(&mut inventory, nodes.nodes.len() as u64);
         }
-        inventory.node_setup = setup;
         inventory.runs = Fact::Known(Runs::default());
-        if !nodes.nodes.is_empty() {
-            inventory.nodes = Fact::Known(nodes);
-        }
-        let mut cluster = Self(inventory);
+        let nodes = Some(nodes).filter(|it| !it.nodes.is_empty());
+        let observed = ApplyFacts {
+            setup,
+            ..ApplyFacts::new(inventory, nodes)
+        };
+        let mut cluster = Self(observed, masters);
         cluster.apply(file)?;
         Ok(cluster)
     }
@@ -248,9 +247,20 @@ impl Cluster {
         Ok(first)
     }
 
+    fn check_fields(&self, kubeadm: &UserConfig, no_restart: bool) -> Result<Vec<String>, Refusal> {
+        let Self(observed, masters) = self;
+        fields::check(
+            &observed.inventory,
+            observed.nodes.as_ref(),
+            masters,
+            kubeadm,
+            no_restart,
+        )
+    }
+
     /// Updates the facts that the collector derives from the cluster file.
     fn observe(&mut self, spec: &ClusterSpec) -> Result<(), Refusal> {
-        let inventory = &mut self.0;
+        let inventory = &mut self.0.inventory;
         inventory.declared = Some(spec.clone());
         inventory
             .operator
@@ -266,7 +276,7 @@ impl Cluster {
             host.programs = Fact::Known([(program, spec.etcd.version.clone())].into());
         }
         preflight::ensure_roles_fit(spec)?;
-        let Some(nodes) = inventory.nodes.known_mut() else {
+        let Some(nodes) = &mut self.0.nodes else {
             return Ok(());
         };
         for (node, member) in nodes.nodes.iter_mut().zip(&spec.members) {
@@ -283,7 +293,7 @@ impl Cluster {
         planning.spec = spec.clone();
         planning.request.allows_pause = true;
         planning.request.inputs = parse_inputs(spec, &input_files(spec))?;
-        fields::check(&self.0, &planning.request.inputs.kubeadm, false)?;
+        self.check_fields(&planning.request.inputs.kubeadm, false)?;
         let options = Options {
             allow_quorum_risk: true,
             ..Options::default()
@@ -294,15 +304,15 @@ impl Cluster {
             was_restarting: false,
             remove_again: Vec::new(),
         };
-        let phases = if self.0.nodes.known().is_some() {
+        let phases = if self.0.nodes.is_some() {
             order::of_apply(&ordering, &options, &self.0)?
         } else {
             let hosts = Vec::from_iter(spec.etcd_members().map(|it| (it.clone(), true)));
-            order::of_etcd_only(&ordering, &options, &self.0, &hosts, &[])?
+            order::of_etcd_only(&ordering, &options, &self.0.inventory, &hosts, &[])?
         };
         let mut count = 0;
         for work in phases {
-            let turns = |request: Request| commands::plan(&request, &options, &self.0);
+            let turns = |request: Request| commands::plan(&request, &options, &self.0.inventory);
             let plan = match work {
                 Work::Nodes(stage) => stage.plan(&planning, &self.0),
                 Work::Turns(EtcdChange::Release) => {
@@ -314,7 +324,7 @@ impl Cluster {
                 other => panic!("{other:?}"),
             }?;
             count += plan.steps.len();
-            self.0 = predict(std::mem::take(&mut self.0), &plan.steps);
+            self.0 = std::mem::take(&mut self.0).predict(&plan.steps);
         }
         Ok(count)
     }
@@ -400,12 +410,19 @@ fn every_field_on_a_plain_etcd() {
 fn a_difference_is_only_postponed_without_restarts_and_explains_a_cluster_that_is_not_found() {
     let mut file = file_of(Kind::PlainEtcd);
     let mut cluster = Cluster::of(&file).unwrap();
-    assert!(fields::why_not_found(&cluster.0).is_none());
+    assert!(fields::why_not_found(&cluster.0.inventory, &cluster.1).is_none());
     file["etcd"]["clientPort"] = 2479.into();
-    cluster.0.declared = parse(&file).ok();
+    cluster.0.inventory.declared = parse(&file).ok();
     let what = "etcd.clientPort is 2479 in the cluster file, but m1 has https://10.0.0.11:2379";
-    assert_eq!(fields::why_not_found(&cluster.0).unwrap().what, what);
-    let postponed = fields::check(&cluster.0, &request().request.inputs.kubeadm, true).unwrap();
+    assert_eq!(
+        fields::why_not_found(&cluster.0.inventory, &cluster.1)
+            .unwrap()
+            .what,
+        what
+    );
+    let postponed = cluster
+        .check_fields(&request().request.inputs.kubeadm, true)
+        .unwrap();
     assert!(postponed[0].starts_with(what), "{postponed:?}");
 }
 
@@ -419,7 +436,7 @@ fn a_single_master_gets_its_names_in_the_configuration_of_kubeadm() {
         cluster
             .0
             .nodes
-            .known()
+            .as_ref()
             .unwrap()
             .kubeadm
             .text

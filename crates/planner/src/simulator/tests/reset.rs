@@ -3,19 +3,19 @@
 use etcdha_examples::{POD, inventory, name, spec_of, spec_with_endpoint, view};
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, BareHosts, NodeChecks, Resolved};
 use etcdha_inventory::wiping::{HostToWipe, MemberToWipe, NodeToWipe};
-use etcdha_inventory::{Fact, InstalledMember, Inventory, Runs};
+use etcdha_inventory::{Fact, InstalledMember, Runs};
 use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, Role, Topology};
 use etcdha_steps::{Action, FileExpectation, RemoveFile, Step, Supervisor};
 
 use crate::commands::apply::order::{self, Work};
 use crate::commands::apply::still_used::Servers;
 use crate::commands::apply::tests::{finished, listed, request, stock};
-use crate::commands::apply::{create, hosts, reset, wipe};
+use crate::commands::apply::{ApplyFacts, create, hosts, reset, wipe};
 use crate::commands::remove;
 use crate::commands::remove::RemovalFacts;
 use crate::member_files::etcd_manifest;
 use crate::request::RemoveRequest;
-use crate::simulator::Simulator;
+use crate::simulator::CommandFacts;
 use crate::{Options, Planning};
 
 fn removal(path: &str) -> Action {
@@ -64,18 +64,22 @@ fn joined_host() -> HostToWipe {
     }
 }
 
+/// A cluster, with the facts for the guards of its hosts.
+#[derive(Clone)]
+struct Cluster {
+    observed: ApplyFacts,
+    checks: NodeChecks,
+}
+
 /// One run, which is killed after a number of steps.
 struct Run {
-    simulator: Simulator,
+    now: Cluster,
     steps_left: usize,
 }
 
 impl Run {
-    fn new(inventory: Inventory, steps_left: usize) -> Self {
-        Self {
-            simulator: Simulator::new(inventory),
-            steps_left,
-        }
+    fn new(now: Cluster, steps_left: usize) -> Self {
+        Self { now, steps_left }
     }
 
     /// Returns false if the run was killed.
@@ -85,29 +89,31 @@ impl Run {
                 return false;
             };
             self.steps_left = left;
-            check(&self.simulator.inventory, step);
-            self.simulator.apply(step);
+            check(&self.now, step);
+            let Cluster { observed, checks } = &mut self.now;
+            *observed = std::mem::take(observed).predict(std::slice::from_ref(step));
+            checks.follow(step, &mut observed.inventory);
         }
         true
     }
 
     fn ends_cluster(&mut self) -> Result<bool, Refusal> {
-        let spec = self.simulator.inventory.declared.clone().unwrap();
-        reset::ensure_all_declared(&spec, &self.simulator.inventory)?;
-        let steps = wipe::all_hosts(&spec, &self.simulator.inventory, 60).steps;
+        let spec = self.now.observed.inventory.declared.clone().unwrap();
+        reset::ensure_all_declared(&spec, &self.now.observed.inventory)?;
+        let steps = wipe::all_hosts(&spec, &self.now.observed.wiping, 60).steps;
         Ok(self.apply(&steps))
     }
 
     fn takes_master_out(&mut self) -> Result<bool, Refusal> {
-        hosts::check_leaving(&self.simulator.inventory, Servers::Present)?;
-        for work in order::of_reset(&self.simulator.inventory)? {
-            let now = &self.simulator.inventory;
-            let facts = now.nodes.known().unwrap();
+        hosts::check_leaving(&self.now.observed, &self.now.checks, Servers::Present)?;
+        for work in order::of_reset(&self.now.observed)? {
+            let now = &self.now.observed;
+            let facts = now.nodes.as_ref().unwrap();
             let steps = match work {
                 Work::Nodes(stage) => stage.plan(&request(), now)?.steps,
                 Work::Remove { .. } => {
                     // `member remove` is given a cluster file that still has this node.
-                    let mut with_node = now.clone();
+                    let mut with_node = now.inventory.clone();
                     with_node
                         .declared
                         .as_mut()
@@ -133,27 +139,33 @@ impl Run {
     }
 }
 
-fn check(now: &Inventory, step: &Step) {
+fn check(cluster: &Cluster, step: &Step) {
+    let Cluster {
+        observed: now,
+        checks,
+    } = cluster;
     let on: Option<NodeName> = step.on.node().and_then(|name| name.parse().ok());
     let member = on
         .as_ref()
         .and_then(|name| now.wiping.get(name)?.member.as_ref());
     let has_data = member.is_some_and(|member| member.installed.has_data);
-    let checks = now.node_checks.known();
     match &step.action {
         Action::RemoveDir(_) => assert!(!has_data, "a member loses its keys while it runs"),
         Action::KubeadmReset(_) => {
             let on = on.unwrap();
-            let installed = now.host(&on).and_then(|host| host.installed.known());
+            let installed = now
+                .inventory
+                .host(&on)
+                .and_then(|host| host.installed.known());
             assert!(
                 !has_data && installed.is_none_or(|it| !it.has_data),
                 "kubeadm deletes etcd's data"
             );
-            let mut leaving = now.declared.iter().flat_map(|spec| &spec.absent);
+            let mut leaving = now.inventory.declared.iter().flat_map(|spec| &spec.absent);
             let address = leaving
                 .find(|member| member.name == on)
                 .map(|member| member.address);
-            for way in checks.iter().flat_map(|checks| &checks.ways) {
+            for way in &checks.ways {
                 assert!(
                     way.addresses.iter().any(|it| Some(*it) != address),
                     "a node loses the API"
@@ -161,9 +173,9 @@ fn check(now: &Inventory, step: &Step) {
             }
         }
         Action::DeleteNode(delete) => {
-            let node = &now.nodes.known().unwrap().absent[0];
+            let node = &now.nodes.as_ref().unwrap().absent[0];
             let is_ready = node.listed.as_ref().is_some_and(|listed| listed.is_ready);
-            let is_gone = checks.unwrap().without_kubelet.contains(&node.member.name);
+            let is_gone = checks.without_kubelet.contains(&node.member.name);
             assert!(
                 !is_ready || is_gone,
                 "a kubelet still uses the Node {}",
@@ -176,19 +188,19 @@ fn check(now: &Inventory, step: &Step) {
 
 /// Returns the number of steps, which is 0 if the command is refused.
 fn interrupt_everywhere(
-    start: &Inventory,
+    start: &Cluster,
     command: fn(&mut Run) -> Result<bool, Refusal>,
-    check_end: fn(&Inventory),
+    check_end: fn(&ApplyFacts),
 ) -> usize {
     for steps in 0.. {
         let mut killed = Run::new(start.clone(), steps);
         let Ok(is_last) = command(&mut killed) else {
             return 0;
         };
-        let mut next = Run::new(killed.simulator.inventory, usize::MAX);
+        let mut next = Run::new(killed.now, usize::MAX);
         assert_eq!(command(&mut next), Ok(true), "after {steps} steps");
-        let end = next.simulator.inventory;
-        check_end(&end);
+        let end = next.now;
+        check_end(&end.observed);
         assert_eq!(
             command(&mut Run::new(end, 0)),
             Ok(true),
@@ -201,18 +213,15 @@ fn interrupt_everywhere(
     unreachable!("every plan has a last step")
 }
 
-fn whole_cluster(topology: Topology, members: u64) -> Inventory {
+fn whole_cluster(topology: Topology, members: u64) -> Cluster {
     let mut spec: ClusterSpec = spec_of(3);
     spec.topology = topology;
     let is_stacked = topology == Topology::Stacked;
     for member in spec.members.iter_mut().filter(|_| !is_stacked) {
         member.roles = [Role::Etcd].into();
     }
-    let mut start = inventory(
-        &spec,
-        view(&Vec::from_iter((1..=members).map(|id| (id, true)))),
-        POD,
-    );
+    let members = view(&Vec::from_iter((1..=members).map(|id| (id, true))));
+    let mut observed = ApplyFacts::new(inventory(&spec, members, POD), None);
     for number in 1..=3 {
         let mut host = joined_host();
         host.node.take_if(|_| !is_stacked);
@@ -225,15 +234,18 @@ fn whole_cluster(topology: Topology, members: u64) -> Inventory {
             },
             certificates_dir: Some("/etc/kubernetes/pki/etcd".into()),
         });
-        start.wiping.insert(name(number), host);
+        observed.wiping.insert(name(number), host);
     }
-    start
+    Cluster {
+        observed,
+        checks: NodeChecks::default(),
+    }
 }
 
 #[test]
 fn the_end_of_a_cluster_can_be_killed_after_every_step_and_strands_no_member() {
-    let check_end = |end: &Inventory| {
-        for listed in &end.etcd.known().unwrap().members {
+    let check_end = |end: &ApplyFacts| {
+        for listed in &end.inventory.etcd.known().unwrap().members {
             let host = end
                 .wiping
                 .get(&listed.info.name.parse::<NodeName>().unwrap());
@@ -253,7 +265,7 @@ fn the_end_of_a_cluster_can_be_killed_after_every_step_and_strands_no_member() {
 }
 
 /// Returns four masters, of which m4 is to leave.
-fn with_leaving_master() -> Inventory {
+fn with_leaving_master() -> Cluster {
     let leaving = MemberSpec::new(name(4), [10, 0, 0, 14].into(), Topology::Stacked);
     let mut spec = spec_with_endpoint();
     spec.members.push(leaving.clone());
@@ -273,43 +285,38 @@ fn with_leaving_master() -> Inventory {
         listed: Some(listed("m4", true)),
         host: AbsentHost::Joined { has_etcd: true },
     });
-    start.nodes = Fact::Known(facts);
-    start.node_checks = Fact::Known(NodeChecks {
+    let checks = NodeChecks {
         programs: [(name(4), [(); 2].map(|()| "v1.34.3".parse().ok()))].into(),
         has_kubectl: Fact::Known(true),
         ..NodeChecks::default()
-    });
+    };
     start.runs = Fact::Known(Runs::default());
-    start.wiping.insert(name(4), joined_host());
-    start
+    let mut observed = ApplyFacts::new(start, Some(facts));
+    observed.wiping.insert(name(4), joined_host());
+    Cluster { observed, checks }
 }
 
 #[test]
 fn the_reset_of_one_master_can_be_killed_after_every_step_and_cuts_no_node_off() {
-    let check_end = |end: &Inventory| {
-        let node = &end.nodes.known().unwrap().absent[0];
+    let check_end = |end: &ApplyFacts| {
+        let node = &end.nodes.as_ref().unwrap().absent[0];
         assert!(!node.has_joined() && node.listed.is_none());
-        assert_eq!(end.etcd.known().unwrap().voters().count(), 3);
+        assert_eq!(end.inventory.etcd.known().unwrap().voters().count(), 3);
     };
-    let run = |start: &Inventory| interrupt_everywhere(start, Run::takes_master_out, check_end);
+    let run = |start: &Cluster| interrupt_everywhere(start, Run::takes_master_out, check_end);
     assert!(run(&with_leaving_master()) >= 8);
 
     let mut only_way = with_leaving_master();
-    only_way
-        .node_checks
-        .known_mut()
-        .unwrap()
-        .ways
-        .push(Resolved {
-            node: spec_with_endpoint().members[3].clone(),
-            server: "k8s.corp:6443".parse().unwrap(),
-            addresses: vec![[10, 0, 0, 14].into()],
-        });
+    only_way.checks.ways.push(Resolved {
+        node: spec_with_endpoint().members[3].clone(),
+        server: "k8s.corp:6443".parse().unwrap(),
+        addresses: vec![[10, 0, 0, 14].into()],
+    });
     run(&only_way);
 
     // The cluster file leads to a bare host, and the Node's real machine runs elsewhere.
     let mut wrong_host = with_leaving_master();
-    wrong_host.nodes.known_mut().unwrap().absent[0].host = AbsentHost::Bare;
+    wrong_host.observed.nodes.as_mut().unwrap().absent[0].host = AbsentHost::Bare;
     run(&wrong_host);
 }
 
@@ -333,12 +340,12 @@ fn a_new_cluster_is_begun_only_on_hosts_that_have_none() {
         (false, vec![name(2)]),
     ] {
         let has_cluster = is_used || !with_data.is_empty();
-        let mut start = Inventory::new(Some(spec_with_endpoint()), jiff::Timestamp::UNIX_EPOCH);
-        start.bare_hosts = Fact::Known(BareHosts {
+        let hosts = BareHosts {
             with_data,
             ..BareHosts::default()
-        });
-        let is_begun = create::check(&start, &nodes_of(is_used), false).is_ok();
+        };
+        let is_begun =
+            create::check(&spec_with_endpoint(), &hosts, &nodes_of(is_used), false).is_ok();
         assert_eq!(
             is_begun, !has_cluster,
             "new keys would lock the old cluster's nodes out"

@@ -2,13 +2,13 @@
 
 use etcdha_clients::etcd::connect_all;
 use etcdha_host::{parallel_map, stat, systemd};
+use etcdha_inventory::Fact;
 use etcdha_inventory::nodes::{BareHosts, EtcdHost};
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::EtcdSettings;
 use etcdha_model::host::DataDirState;
 use etcdha_model::{EtcdVersion, MemberSpec, NodeName, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
-use etcdha_planner::commands::apply::creation::{certificate_holders, key_prefix};
+use etcdha_planner::commands::apply::creation::{CreationFacts, certificate_holders, key_prefix};
 use etcdha_planner::plain_etcd;
 use etcdha_planner::request::Existing;
 use jiff::Timestamp;
@@ -117,44 +117,36 @@ pub(crate) fn observe_certificates(
     Ok((certs, found))
 }
 
-/// Returns an inventory of bare hosts, with these hosts of an external etcd.
-pub(crate) fn inventory(request: &ApplyRequest, external: &[EtcdHost]) -> Inventory {
+/// Returns the facts about bare hosts, with these hosts of an external etcd.
+pub(crate) fn creation_facts(request: &ApplyRequest, external: &[EtcdHost]) -> CreationFacts {
     let spec = &request.spec;
     let first = spec.etcd_members().next();
-    let mut inventory = request.empty_inventory();
-    inventory.bare_hosts = Fact::Known(BareHosts {
+    let hosts = BareHosts {
         external: external.to_vec(),
         has_default_ca: first.is_some_and(|first| spec.pki.ca == Some(declare::ca_of(spec, first))),
         keys_in_etcd: Fact::Absent,
         ..BareHosts::default()
-    });
-    inventory
-}
-
-pub(crate) fn external_hosts(inventory: &Inventory) -> &[EtcdHost] {
-    inventory
-        .bare_hosts
-        .known()
-        .map_or(&[], |hosts| &hosts.external)
+    };
+    CreationFacts {
+        apply: request.facts_about(None),
+        hosts,
+        cluster: None,
+        issuance: None,
+    }
 }
 
 /// Adds the certificates of the first master and of the external members. Returns the CA, if it exists.
 pub(crate) fn add_certificates(
     request: &ApplyRequest,
-    inventory: &mut Inventory,
+    facts: &mut CreationFacts,
 ) -> Result<Option<CertificateAuthority>, ObserveError> {
-    let (spec, nodes) = certificate_holders(
-        &request.spec,
-        inventory.nodes.known(),
-        external_hosts(inventory),
-    )?;
+    let hosts = &mut facts.hosts;
+    let (spec, nodes) =
+        certificate_holders(&request.spec, facts.apply.nodes.as_ref(), &hosts.external)?;
     let (_, found) = observe_certificates(request, &request.spec.with_spec(spec), nodes)?;
-    inventory.issuance = Fact::Known(found.observed);
+    facts.issuance = Some(found.observed);
     let has_no_masters = request.spec.control_planes().next().is_none();
-    if let Some(hosts) = inventory.bare_hosts.known_mut()
-        && has_no_masters
-        && is_before_first_unit(&hosts.external)
-    {
+    if has_no_masters && is_before_first_unit(&hosts.external) {
         hosts.first_list = revocation_lists::first(&request.spec)?;
     }
     Ok(found.authority)
@@ -163,12 +155,10 @@ pub(crate) fn add_certificates(
 /// Counts the keys of Kubernetes in an external etcd, unless they are those of an earlier run.
 pub(crate) async fn add_keys(
     request: &ApplyRequest,
-    inventory: &mut Inventory,
+    facts: &mut CreationFacts,
 ) -> Result<(), ObserveError> {
-    let (Some(cluster), Some(hosts)) = (
-        inventory.new_cluster.known(),
-        inventory.bare_hosts.known_mut(),
-    ) else {
+    let hosts = &mut facts.hosts;
+    let Some(cluster) = &facts.cluster else {
         return Ok(());
     };
     if cluster.is_resumed || hosts.external.is_empty() {

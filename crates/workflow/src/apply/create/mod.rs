@@ -6,13 +6,11 @@ pub(crate) mod etcd;
 pub(crate) mod observe;
 
 use etcdha_engine::{Context, Events};
-use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::SetupPart;
-use etcdha_planner::commands::apply::creation::{self, Phase};
+use etcdha_planner::commands::apply::creation::{self, CreationFacts, Phase};
 use etcdha_planner::commands::apply::external_etcd::{Part, own_hosts};
 use etcdha_planner::commands::apply::still_used::Servers;
 use etcdha_planner::commands::apply::{front_end, hosts};
-use etcdha_planner::simulator::predict;
 use etcdha_steps::{Plan, Step};
 use observe::Bare;
 
@@ -31,7 +29,7 @@ pub struct Creation {
     pub(super) plan: Plan,
     request: ApplyRequest,
     /// The hosts as they were before the first phase.
-    bare: Inventory,
+    bare: CreationFacts,
     phases: Vec<(Phase, Plan)>,
     later: Vec<Step>,
 }
@@ -41,18 +39,14 @@ impl Creation {
     pub(super) async fn with_masters(request: ApplyRequest) -> Result<Self, ObserveError> {
         let bare = observe::observe(&request)?;
         if !bare.is_resumed {
-            let mut inventory = Box::pin(check_hosts::survey(
-                &request,
-                &bare.facts,
-                Servers::Declared,
-            ))
-            .await?;
-            hosts::check(&request.planning(), &inventory)?;
-            check_hosts::add_proxies(&request, &mut inventory)?;
-            front_end::check_proxies(&inventory)?;
+            let survey = check_hosts::survey(&request, &bare.facts, Servers::Declared);
+            let (mut observed, mut checks) = Box::pin(survey).await?;
+            hosts::check(&request.planning(), &observed, &checks)?;
+            check_hosts::add_proxies(&request, &mut observed, &mut checks)?;
+            front_end::check_proxies(&observed, &checks)?;
         }
-        let inventory = bare.inventory(&request);
-        let (mut creation, after) = Box::pin(Self::plan(request, inventory)).await?;
+        let facts = bare.creation_facts(&request);
+        let (mut creation, after) = Box::pin(Self::plan(request, facts)).await?;
         let plan = &mut creation.plan;
         plan.notes.splice(0..0, bare.notes);
         if let Some(path) = &creation.request.spec.kubeadm.config {
@@ -65,7 +59,10 @@ impl Creation {
             }
         }
         let first_outlined = plan.steps.len();
-        plan.append_phase(creation::outline(&creation.request.planning(), &after)?);
+        plan.append_phase(creation::outline(
+            &creation.request.planning(),
+            &after.apply,
+        )?);
         creation.later = plan.steps[first_outlined..].to_vec();
         if !creation.later.is_empty() {
             plan.add_detail(format!(
@@ -80,21 +77,21 @@ impl Creation {
     /// Plans each phase on what the earlier ones are going to leave. Returns that for the last one, too.
     pub(super) async fn plan(
         request: ApplyRequest,
-        bare: Inventory,
-    ) -> Result<(Self, Inventory), ObserveError> {
+        bare: CreationFacts,
+    ) -> Result<(Self, CreationFacts), ObserveError> {
         let all = creation::phases(&request.spec);
-        let mut inventory = bare.clone();
+        let mut facts = bare.clone();
         setup::add(
             &request,
             &Vec::from_iter(all.iter().flat_map(|phase| phase.needs()).copied()),
-            &mut inventory,
+            &mut facts.apply,
         )?;
         if all.contains(&Phase::Certificates) {
-            etcd::add_certificates(&request, &mut inventory)?;
+            etcd::add_certificates(&request, &mut facts)?;
         }
-        let external = etcd::external_hosts(&bare);
+        let external = &bare.hosts.external;
         if external.iter().any(|host| host.has_data) {
-            let counted = Box::pin(etcd::add_keys(&request, &mut inventory)).await;
+            let counted = Box::pin(etcd::add_keys(&request, &mut facts)).await;
             // An earlier run may have been killed before all members had started. They are asked again
             // when they have.
             if own_hosts(&request.spec, external)?.is_empty() {
@@ -107,8 +104,8 @@ impl Creation {
         };
         let mut phases = Vec::new();
         for phase in all {
-            let plan = phase.plan(&request.planning(), &inventory)?;
-            inventory = predict(inventory, &plan.steps);
+            let plan = phase.plan(&request.planning(), &facts)?;
+            facts = facts.predict(&plan.steps);
             whole.append_phase(plan.clone());
             phases.push((phase, plan));
         }
@@ -119,7 +116,7 @@ impl Creation {
             phases,
             later: Vec::new(),
         };
-        Ok((creation, inventory))
+        Ok((creation, facts))
     }
 
     /// Applies the phases, and returns the request for the rest of the run.
@@ -148,17 +145,17 @@ impl phases::Phase for Phase {
 
     async fn plan_now(&self, creation: &Creation) -> Result<PlannedPhase<()>, ObserveError> {
         let request = &creation.request;
-        let mut inventory = creation.bare.clone();
-        setup::add(request, self.needs(), &mut inventory)?;
+        let mut facts = creation.bare.clone();
+        setup::add(request, self.needs(), &mut facts.apply)?;
         let mut authority = None;
         let mut access = None;
         match self {
-            Self::Certificates => authority = etcd::add_certificates(request, &mut inventory)?,
+            Self::Certificates => authority = etcd::add_certificates(request, &mut facts)?,
             Self::External(Part::Verify) => access = Some(request.etcd()?),
-            Self::Ca => Box::pin(etcd::add_keys(request, &mut inventory)).await?,
+            Self::Ca => Box::pin(etcd::add_keys(request, &mut facts)).await?,
             _ => {}
         }
-        let plan = self.plan(&request.planning(), &inventory)?;
+        let plan = self.plan(&request.planning(), &facts)?;
         let mut context = Context {
             authority,
             access,
@@ -182,7 +179,7 @@ impl phases::Phase for Phase {
 
 /// Returns the main steps by which the other nodes are going to join the first master.
 pub(crate) fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
-    let mut inventory = bare.inventory(request);
-    setup::add(request, &[SetupPart::Proxies], &mut inventory)?;
-    Ok(creation::outline(&request.planning(), &inventory)?)
+    let mut facts = bare.creation_facts(request);
+    setup::add(request, &[SetupPart::Proxies], &mut facts.apply)?;
+    Ok(creation::outline(&request.planning(), &facts.apply)?)
 }

@@ -7,12 +7,12 @@ use etcdha_inventory::nodes::{
     AbsentFacts, BareHosts, ClusterNodes, EtcdHost, KubeProxyFacts, KubeadmFacts, NODE_CA,
     NewCluster, Newcomers, NodeFacts, is_node,
 };
-use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
 use etcdha_model::host::DataDirState;
 use etcdha_model::{MemberSpec, Topology};
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
+use etcdha_planner::commands::apply::creation::CreationFacts;
 use etcdha_planner::commands::apply::first_master::{
     configuration, ensure_flex_volume_dir, ensure_has_files, first_master, needed_files,
 };
@@ -60,10 +60,7 @@ pub(crate) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     let ca = node.read(Path::new(NODE_CA))?.unwrap_or_default();
     let nodes = observe_nodes(spec, spec.members.iter(), &ca, is_resumed.then_some(first))?;
     let hosts = observe_hosts(request, is_resumed.then_some(first))?;
-    let external = hosts.external.clone();
-    let mut inventory = request.empty_inventory();
-    inventory.bare_hosts = Fact::Known(hosts);
-    planner::create::check(&inventory, &nodes, request.add.allow_two)?;
+    planner::create::check(spec, &hosts, &nodes, request.add.allow_two)?;
     let founder = nodes.iter().find(|node| node.member == *first);
     let installed = founder
         .map(|node| check_hosts::versions(request, node))
@@ -95,7 +92,7 @@ pub(crate) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
         facts,
         config,
         first_member: planner::create::first_member(spec, first)?,
-        external,
+        external: hosts.external,
         is_resumed,
         notes,
     })
@@ -187,15 +184,14 @@ fn observe_hosts(
 }
 
 impl Bare {
-    /// Returns an inventory with these facts.
-    pub(crate) fn inventory(&self, request: &ApplyRequest) -> Inventory {
-        let mut inventory = etcd::inventory(request, &self.external);
-        inventory.nodes = Fact::Known(self.facts.clone());
-        inventory.new_cluster = Fact::Known(NewCluster {
+    pub(crate) fn creation_facts(&self, request: &ApplyRequest) -> CreationFacts {
+        let mut facts = etcd::creation_facts(request, &self.external);
+        facts.apply.nodes = Some(self.facts.clone());
+        facts.cluster = Some(NewCluster {
             config: self.config.clone(),
             first_member: self.first_member.clone(),
             is_resumed: self.is_resumed,
         });
-        inventory
+        facts
     }
 }

@@ -19,9 +19,10 @@ use etcdha_steps::{
 };
 
 use super::START_TIMEOUT;
+use crate::commands::apply::ApplyFacts;
 use crate::commands::apply::masters::pod_of;
 use crate::commands::defrag;
-use crate::guards::known::{not_collected, require, require_cluster, require_nodes};
+use crate::guards::known::{not_collected, require, require_cluster};
 use crate::guards::rotation::ensure_no_rotation_of_kubernetes;
 use crate::request::{NodesRequest, WorkflowRequest};
 use crate::rolling::{Rolling, RollingCluster, Situation, Surroundings, controller_manager};
@@ -141,10 +142,10 @@ pub(super) fn is_due(spec: &ClusterSpec, settings: &ComponentSettings) -> bool {
 /// Plans the second round of restarts, and the rewriting.
 pub(in crate::commands::apply) fn plan(
     request: &Planning<NodesRequest>,
-    inventory: &Inventory,
+    observed: &ApplyFacts,
 ) -> Result<Plan, Refusal> {
     let settings = require(
-        &inventory.node_setup.components,
+        &observed.setup.components,
         "the settings of the control plane",
     )?;
     let settings = settings.filter(|settings| is_due(&request.spec, settings));
@@ -165,21 +166,22 @@ pub(in crate::commands::apply) fn plan(
                 .to_owned(),
         );
     } else {
-        plan = switch_on(request, inventory, settings, &path)?;
+        plan = switch_on(request, observed, settings, &path)?;
     }
     Ok(plan)
 }
 
 fn switch_on(
     request: &Planning<NodesRequest>,
-    inventory: &Inventory,
+    observed: &ApplyFacts,
     settings: &ComponentSettings,
     path: &Path,
 ) -> Result<Plan, Refusal> {
-    ensure_no_rotation_of_kubernetes(inventory)?;
-    let (spec, view) = require_cluster(inventory)?;
-    let (_, facts) = require_nodes(inventory)?;
-    let surroundings = Surroundings::of(inventory, request.wait_seconds.min(START_TIMEOUT))?;
+    ensure_no_rotation_of_kubernetes(&observed.inventory)?;
+    let (spec, view) = require_cluster(&observed.inventory)?;
+    let (_, facts) = observed.require_nodes()?;
+    let surroundings =
+        Surroundings::of(&observed.inventory, request.wait_seconds.min(START_TIMEOUT))?;
     let apiserver_of = |name: &NodeName| {
         surroundings
             .apiserver(name)
@@ -233,7 +235,7 @@ fn switch_on(
         &facts.source,
         Action::RewriteEncrypted(Box::new(rewrite)),
     ));
-    drop_history(request, inventory, &mut plan)?;
+    drop_history(request, &observed.inventory, &mut plan)?;
     for name in apiservers(settings).map(|found| &found.facts.node) {
         let remove = RemoveFile {
             what: "the mark of an unfinished encryption".to_owned(),

@@ -25,7 +25,8 @@ use etcdha_steps::{
 };
 
 use crate::Planning;
-use crate::guards::known::{require, require_cluster, require_nodes};
+use crate::commands::apply::ApplyFacts;
+use crate::guards::known::{require, require_cluster};
 use crate::request::NodesRequest;
 use crate::rolling::{Apiserver, Policy, Rolling, Situation, Surroundings};
 use edit::Turn;
@@ -126,16 +127,16 @@ pub fn is_restart_due(
 ///
 /// # Errors
 /// A setting can't work on a master that runs now.
-pub fn announce(request: &Planning<NodesRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
+pub fn announce(request: &Planning<NodesRequest>, observed: &ApplyFacts) -> Result<Plan, Refusal> {
     let mut plan = Plan::default();
     let Some(settings) = require(
-        &inventory.node_setup.components,
+        &observed.setup.components,
         "the settings of the control plane",
     )?
     else {
         return Ok(plan);
     };
-    let (_, facts) = require_nodes(inventory)?;
+    let (_, facts) = observed.require_nodes()?;
     encryption::provide_key(&request.spec, settings)?;
     for component in Component::ALL {
         let wanted = Wanted::of(&request.spec, settings, component);
@@ -159,17 +160,17 @@ pub fn announce(request: &Planning<NodesRequest>, inventory: &Inventory) -> Resu
 
 pub(super) fn plan(
     request: &Planning<NodesRequest>,
-    inventory: &Inventory,
+    observed: &ApplyFacts,
 ) -> Result<Plan, Refusal> {
     let mut plan = Plan::default();
     let Some(settings) = require(
-        &inventory.node_setup.components,
+        &observed.setup.components,
         "the settings of the control plane",
     )?
     else {
         return Ok(plan);
     };
-    let (_, facts) = require_nodes(inventory)?;
+    let (_, facts) = observed.require_nodes()?;
     let mut config = facts.kubeadm.text.clone();
     let key = encryption::provide_key(&request.spec, settings)?;
     plan.steps
@@ -186,7 +187,7 @@ pub(super) fn plan(
         plan.steps
             .extend(record(facts, component, &wanted.recorded, &all_names));
         if !turns.is_empty() {
-            let restarts = take_turns(request, inventory, turns)?;
+            let restarts = take_turns(request, &observed.inventory, turns)?;
             plan.steps.extend(restarts.steps);
             plan.notes.extend(restarts.notes);
         }

@@ -9,7 +9,6 @@ use etcdha_model::{ComponentFile, ExtraArg, ExtraVolume};
 use super::*;
 use crate::commands::apply::masters::{pod_of, text_of};
 use crate::commands::apply::tests::{finished, request};
-use crate::simulator::predict;
 
 const MANIFESTS: [&str; 3] = [
     include_str!("../../../../../../tests/data/control-plane/kube-apiserver.yaml"),
@@ -19,13 +18,13 @@ const MANIFESTS: [&str; 3] = [
 const POLICY: &str = "/etc/kubernetes/audit/policy.yaml";
 
 /// Returns three masters as kubeadm has made them.
-fn stock() -> Inventory {
+fn stock() -> ApplyFacts {
     let spec = spec_with_endpoint();
     let mut inventory = inventory(&spec, view(&[(1, true), (2, true), (3, true)]), POD);
     add_apiservers(&mut inventory, 3);
-    inventory.nodes = Fact::Known(finished());
-    inventory.node_setup.components = Fact::Known(stock_settings(&spec));
-    inventory
+    let mut observed = ApplyFacts::new(inventory, Some(finished()));
+    observed.setup.components = Fact::Known(stock_settings(&spec));
+    observed
 }
 
 /// Returns the components of a file's masters as kubeadm has made them.
@@ -109,25 +108,19 @@ fn declaring(component: Component, declared: ComponentSpec) -> Planning<NodesReq
     request
 }
 
-fn applied(request: &Planning<NodesRequest>, inventory: Inventory) -> Inventory {
-    let steps = plan(request, &inventory).unwrap().steps;
-    predict(inventory, &steps)
+fn applied(request: &Planning<NodesRequest>, observed: ApplyFacts) -> ApplyFacts {
+    let steps = plan(request, &observed).unwrap().steps;
+    observed.predict(&steps)
 }
 
-fn found(inventory: &Inventory, component: Component) -> Vec<&ConfiguredComponent> {
-    let all = inventory
-        .node_setup
-        .components
-        .known()
-        .unwrap()
-        .found
-        .iter();
+fn found(observed: &ApplyFacts, component: Component) -> Vec<&ConfiguredComponent> {
+    let all = observed.setup.components.known().unwrap().found.iter();
     all.filter(|found| found.facts.component == component)
         .collect()
 }
 
-fn config(inventory: &Inventory) -> &str {
-    &inventory.nodes.known().unwrap().kubeadm.text
+fn config(observed: &ApplyFacts) -> &str {
+    &observed.nodes.as_ref().unwrap().kubeadm.text
 }
 
 fn restarted(plan: &Plan) -> Vec<String> {
@@ -141,17 +134,17 @@ fn restarted(plan: &Plan) -> Vec<String> {
 #[test]
 fn settings_are_set_changed_and_deleted_wherever_a_run_is_killed() {
     for (component, manifest) in Component::ALL.into_iter().zip(MANIFESTS) {
-        let mut inventory = stock();
+        let mut observed = stock();
         for declared in [
             audit("first.yaml"),
             audit("second.yaml"),
             ComponentSpec::default(),
         ] {
             let request = declaring(component, declared.clone());
-            let whole = plan(&request, &inventory).unwrap();
+            let whole = plan(&request, &observed).unwrap();
             assert_eq!(restarted(&whole), ["m1", "m2", "m3"]);
             for count in 0..=whole.steps.len() {
-                let end = applied(&request, predict(inventory.clone(), &whole.steps[..count]));
+                let end = applied(&request, observed.clone().predict(&whole.steps[..count]));
                 assert!(
                     plan(&request, &end).unwrap().is_empty(),
                     "after {count} steps"
@@ -179,11 +172,11 @@ fn settings_are_set_changed_and_deleted_wherever_a_run_is_killed() {
                     !declared.is_empty()
                 );
             }
-            inventory = applied(&request, inventory);
+            observed = applied(&request, observed);
         }
         // A flag that kubeadm sets has its value again, and the rest of the manifest was never touched.
         assert!(
-            found(&inventory, component)
+            found(&observed, component)
                 .iter()
                 .all(|found| text_of(&found.facts) == manifest)
         );
@@ -217,12 +210,12 @@ fn each_apiserver_is_drained_and_kubeadm_learns_the_settings_last() {
 
 #[test]
 fn a_setting_that_the_file_never_had_stays() {
-    let mut inventory = applied(
+    let mut observed = applied(
         &declaring(Component::Scheduler, audit("first.yaml")),
         stock(),
     );
-    inventory
-        .node_setup
+    observed
+        .setup
         .components
         .known_mut()
         .unwrap()
@@ -230,7 +223,7 @@ fn a_setting_that_the_file_never_had_stays() {
         .clear();
     let end = applied(
         &declaring(Component::Scheduler, flags(&[("v", "2")])),
-        inventory,
+        observed,
     );
     for text in [
         &text_of(&found(&end, Component::Scheduler)[0].facts),
@@ -249,10 +242,9 @@ fn a_master_that_has_crashed_with_a_setting_has_its_turn_before_the_others() {
     let on_m3 = first.steps.iter().filter(|step| {
         step.on.to_string() == "m3" && matches!(step.action, Action::ChangeComponent(_))
     });
-    let killed = predict(
-        stock(),
-        &Vec::from_iter(first.steps[..1].iter().chain(on_m3).cloned()),
-    );
+    let killed = stock().predict(&Vec::from_iter(
+        first.steps[..1].iter().chain(on_m3).cloned(),
+    ));
     assert_eq!(
         restarted(&plan(&request, &killed).unwrap()),
         ["m3", "m1", "m2"]
@@ -265,11 +257,11 @@ fn a_master_that_has_crashed_with_a_setting_has_its_turn_before_the_others() {
 #[test]
 fn a_file_that_is_newer_than_its_process_causes_a_restart_unless_that_is_postponed() {
     let mut request = declaring(Component::Apiserver, audit("first.yaml"));
-    let mut inventory = applied(&request, stock());
-    inventory.node_setup.components.known_mut().unwrap().found[1].has_newer_file = true;
-    assert_eq!(restarted(&plan(&request, &inventory).unwrap()), ["m2"]);
+    let mut observed = applied(&request, stock());
+    observed.setup.components.known_mut().unwrap().found[1].has_newer_file = true;
+    assert_eq!(restarted(&plan(&request, &observed).unwrap()), ["m2"]);
     request.request.no_restart = true;
-    let postponed = plan(&request, &inventory).unwrap();
+    let postponed = plan(&request, &observed).unwrap();
     assert!(postponed.is_empty() && postponed.postponed.len() == 1);
 }
 
@@ -284,7 +276,7 @@ fn what_could_not_work_is_refused_by_the_name_of_its_field() {
         "/etc/kubernetes/pki/keys.yaml",
     )]);
     let with_keys = applied(&declaring(Component::Apiserver, encrypted), stock());
-    for (declared, inventory, field) in [
+    for (declared, observed, field) in [
         (
             flags(&[("audit-policy-file", POLICY)]),
             stock(),
@@ -303,16 +295,16 @@ fn what_could_not_work_is_refused_by_the_name_of_its_field() {
             "deleted from apiserver.extraArgs",
         ),
     ] {
-        let refusal = plan(&declaring(Component::Apiserver, declared), &inventory).unwrap_err();
+        let refusal = plan(&declaring(Component::Apiserver, declared), &observed).unwrap_err();
         assert_eq!(refusal.id, RefusalId::ComponentSettingUnusable);
         assert!(refusal.what.contains(field), "{}", refusal.what);
     }
 }
 
 /// Returns the steps of both phases that `apiserver.encryptSecrets` needs.
-fn encryption_steps(request: &Planning<NodesRequest>, inventory: &Inventory) -> Vec<Step> {
-    let first = plan(request, inventory).unwrap().steps;
-    let second = encryption::plan(request, &predict(inventory.clone(), &first)).unwrap();
+fn encryption_steps(request: &Planning<NodesRequest>, observed: &ApplyFacts) -> Vec<Step> {
+    let first = plan(request, observed).unwrap().steps;
+    let second = encryption::plan(request, &observed.clone().predict(&first)).unwrap();
     [first, second.steps].concat()
 }
 
@@ -322,7 +314,7 @@ fn no_apiserver_encrypts_before_all_have_the_key_wherever_a_run_is_killed() {
     request.spec.apiserver.encrypt_secrets = true;
     let first = encryption_steps(&request, &stock());
     for done in 0..=first.len() {
-        let killed = predict(stock(), &first[..done]);
+        let killed = stock().predict(&first[..done]);
         let steps = [&first[..done], &encryption_steps(&request, &killed)].concat();
         let (mut keys, mut with_flag, mut encrypting) = (0, BTreeMap::new(), BTreeMap::new());
         for step in &steps {
@@ -356,7 +348,7 @@ fn no_apiserver_encrypts_before_all_have_the_key_wherever_a_run_is_killed() {
         let defragmented = later.filter(|it| matches!(it.action, Action::Defragment(_)));
         assert!(rewrite < compaction, "killed after {done} steps");
         assert_eq!(defragmented.count(), 3, "killed after {done} steps");
-        assert_eq!(encryption_steps(&request, &predict(stock(), &steps)), []);
+        assert_eq!(encryption_steps(&request, &stock().predict(&steps)), []);
     }
 }
 
@@ -368,15 +360,15 @@ fn another_encryption_configuration_and_a_lost_key_are_never_replaced() {
     );
     let mut request = request();
     request.spec.apiserver.encrypt_secrets = true;
-    let with_own = predict(stock(), &plan(&own, &stock()).unwrap().steps);
+    let with_own = stock().predict(&plan(&own, &stock()).unwrap().steps);
     assert!(
         plan(&request, &with_own)
             .unwrap_err()
             .what
             .contains("own.yaml")
     );
-    let mut lost = predict(stock(), &encryption_steps(&request, &stock()));
-    lost.node_setup
+    let mut lost = stock().predict(&encryption_steps(&request, &stock()));
+    lost.setup
         .components
         .known_mut()
         .unwrap()

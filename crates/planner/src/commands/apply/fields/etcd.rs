@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use etcdha_inventory::matching::is_listed_as;
+use etcdha_inventory::node_setup::MasterSettings;
 use etcdha_inventory::{EtcdSetup, Fact, HostFacts, Inventory};
 use etcdha_model::etcd::MemberView;
 use etcdha_model::request::WorkflowRequest;
@@ -58,7 +59,11 @@ struct Members<'a> {
 
 /// Only healthy members count. `apply` replaces a dead one whose host was reinstalled, perhaps at
 /// another address.
-pub(super) fn of_running(spec: &ClusterSpec, inventory: &Inventory) -> Vec<Difference> {
+pub(super) fn of_running(
+    spec: &ClusterSpec,
+    inventory: &Inventory,
+    masters: &[MasterSettings],
+) -> Vec<Difference> {
     let Some(view) = inventory.etcd.known() else {
         return Vec::new();
     };
@@ -85,7 +90,7 @@ pub(super) fn of_running(spec: &ClusterSpec, inventory: &Inventory) -> Vec<Diffe
         &Vec::from_iter(healthy.iter().map(|it| it.1)),
     ));
     found.extend(members.all.iter().filter_map(|it| name(spec, it)));
-    found.extend(members.topology(inventory));
+    found.extend(members.topology(masters));
     found.extend(members.release());
     found.extend(members.metrics_port());
     found.extend(members.resources());
@@ -210,12 +215,11 @@ impl Members<'_> {
 
     /// With `topology: external` and no roles, a file declares a plain etcd. Its new members would be
     /// services, beside kubeadm's static pods.
-    fn topology(&self, inventory: &Inventory) -> Option<Difference> {
+    fn topology(&self, masters: &[MasterSettings]) -> Option<Difference> {
         let spec = self.spec;
         if spec.control_planes().next().is_some() || spec.etcd.static_pod {
             return None;
         }
-        let masters = inventory.node_setup.master_settings.known()?;
         self.shared("topology", |member, _| {
             let is_master = masters
                 .iter()

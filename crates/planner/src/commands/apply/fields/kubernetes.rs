@@ -1,6 +1,5 @@
 //! Compares the fields for Kubernetes with `kubeadm-config` and with the masters' manifests.
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::MasterSettings;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::kubeadm::kube_proxy::{CONFIG_KEY, mode_of};
@@ -34,12 +33,10 @@ const FIELDS: [(&str, &str, OfMaster); 5] = [
 
 pub(super) fn of_running(
     spec: &ClusterSpec,
-    inventory: &Inventory,
+    nodes: &ClusterNodes,
+    masters: &[MasterSettings],
     user: &UserConfig,
 ) -> Vec<Difference> {
-    let Some(nodes) = inventory.nodes.known() else {
-        return Vec::new();
-    };
     let live = &nodes.kubeadm.config;
     let mut found = Vec::from_iter(
         FIELDS
@@ -50,7 +47,7 @@ pub(super) fn of_running(
                 // kubeadm stores its defaults, but it has none for the pods' network.
                 let stored = stored.or((field == "networking.podSubnet").then_some("none"));
                 let stored = stored.map(|it| Found::new(CONFIG_MAP, it, is_same(declared, it)));
-                let running = on_masters(inventory, declared, of_master);
+                let running = on_masters(masters, declared, of_master);
                 let difference = Difference::among(field, declared, running.chain(stored))?;
                 Some(match field {
                     "kubernetes.version" => {
@@ -60,30 +57,29 @@ pub(super) fn of_running(
                 })
             }),
     );
-    found.extend(port(spec, inventory));
+    found.extend(port(spec, masters));
     found.extend(proxy_mode(spec, nodes));
     found.extend(user_config(user, live));
     found
 }
 
-pub(super) fn port(spec: &ClusterSpec, inventory: &Inventory) -> Option<Difference> {
+pub(super) fn port(spec: &ClusterSpec, masters: &[MasterSettings]) -> Option<Difference> {
     const FIELD: &str = "apiserver.port";
     spec.written.get(FIELD)?;
     let declared = spec.apiserver.port.to_string();
     Difference::among(
         FIELD,
         &declared,
-        on_masters(inventory, &declared, |it| &it.port),
+        on_masters(masters, &declared, |it| &it.port),
     )
 }
 
 fn on_masters(
-    inventory: &Inventory,
+    masters: &[MasterSettings],
     declared: &str,
     of_master: OfMaster,
 ) -> impl Iterator<Item = Found> {
-    let masters = inventory.node_setup.master_settings.known().into_iter();
-    masters.flatten().filter_map(move |master| {
+    masters.iter().filter_map(move |master| {
         let value = of_master(master).as_ref()?;
         Some(Found::new(&master.node, value, is_same(declared, value)))
     })

@@ -11,6 +11,8 @@ mod kubernetes;
 use std::fmt::Display;
 
 use etcdha_inventory::Inventory;
+use etcdha_inventory::node_setup::MasterSettings;
+use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::kubeadm::UserConfig;
 use etcdha_model::{Fix, Refusal, RefusalId};
 
@@ -72,14 +74,18 @@ impl Difference {
 /// A field differs that `apply` can't change.
 pub fn check(
     inventory: &Inventory,
+    nodes: Option<&ClusterNodes>,
+    masters: &[MasterSettings],
     kubeadm: &UserConfig,
     no_restart: bool,
 ) -> Result<Vec<String>, Refusal> {
     let Some(spec) = &inventory.declared else {
         return Ok(Vec::new());
     };
-    let mut found = etcd::of_running(spec, inventory);
-    found.extend(kubernetes::of_running(spec, inventory, kubeadm));
+    let mut found = etcd::of_running(spec, inventory, masters);
+    if let Some(nodes) = nodes {
+        found.extend(kubernetes::of_running(spec, nodes, masters, kubeadm));
+    }
     if !no_restart {
         return refusal(found).map_or(Ok(Vec::new()), Err);
     }
@@ -98,10 +104,10 @@ pub fn may_hide_a_field(refusal: &Refusal) -> bool {
 
 /// Returns the refusal for the fields that explain why the cluster was not found. It needs only the
 /// hosts' files.
-pub fn why_not_found(inventory: &Inventory) -> Option<Refusal> {
+pub fn why_not_found(inventory: &Inventory, masters: &[MasterSettings]) -> Option<Refusal> {
     let spec = inventory.declared.as_ref()?;
     let mut found = etcd::of_unreached(spec, inventory);
-    found.extend(kubernetes::port(spec, inventory));
+    found.extend(kubernetes::port(spec, masters));
     refusal(found)
 }
 
