@@ -52,7 +52,16 @@ pub(super) fn plan(
             bytes(free),
             bytes(status.db_size)
         ));
-        if forced || (free >= MIN_FREE_BYTES && free >= status.db_size / 100 * MIN_FREE_PERCENT) {
+        let is_worth_it = free >= MIN_FREE_BYTES && free >= status.db_size / 100 * MIN_FREE_PERCENT;
+        tracing::info!(
+            node = %member.spec.name,
+            free_bytes = free,
+            size_bytes = status.db_size,
+            is_worth_it,
+            forced,
+            "decided whether to defragment the member"
+        );
+        if forced || is_worth_it {
             let work = step(&mut rolling, cluster, member, status)?;
             rolling.pause(&member.spec.name, &member.listed, Some(work))?;
             count += 1;

@@ -82,6 +82,12 @@ pub fn plan(
         repair.start_services()?;
         repair.unblock_kubelet();
         repair.restart_components();
+        tracing::info!(
+            node = %node.name(),
+            damaged_files = repair.damaged.len(),
+            steps = repair.actions.len(),
+            "planned the repair of the node"
+        );
         names.extend((!repair.actions.is_empty()).then(|| node.name().as_str()));
         steps.extend(
             repair

@@ -65,6 +65,7 @@ pub fn phases(
     } else {
         choose_strategy(spec, view, (node(old)?, node(new)?), installed, &earlier)?
     };
+    tracing::info!(%old, %new, ?strategy, "chose the order; only a healthy voter stays until its successor votes");
     Ok(match strategy {
         ReplaceStrategy::Join => vec![add],
         ReplaceStrategy::CleanThenJoin => vec![Request::Clean(removal(old.to_string())), add],

@@ -60,17 +60,38 @@ pub enum Repair {
 /// A host that was reached could not be read.
 pub fn least_loss(inventory: &Inventory) -> Result<Repair, Refusal> {
     let hosts = Hosts::of(inventory)?;
+    for member in hosts.members() {
+        tracing::info!(
+            node = %member.spec.name,
+            data = ?member.left.data,
+            start_files = ?member.left.start_files,
+            lost_files = member.left.lost_files.len(),
+            runs = member.left.runs,
+            "found what is left of the member"
+        );
+    }
+    let repair = first_that_works(inventory, &hosts)?;
+    tracing::info!(
+        ?repair,
+        has_quorum = hosts.has_quorum(),
+        unreachable = ?Vec::from_iter(hosts.unreachable.iter().map(|it| it.name.as_str())),
+        "chose the repair that loses least"
+    );
+    Ok(repair)
+}
+
+/// Tries the repairs in the order of what they lose.
+fn first_that_works(inventory: &Inventory, hosts: &Hosts<'_>) -> Result<Repair, Refusal> {
     if hosts
         .marker_of_present_data()
         .is_some_and(|marker| !marker.has_served)
     {
         return Ok(Repair::UseBackup);
     }
-    if let Some(repair) = for_lost_masters(&hosts) {
+    if let Some(repair) = for_lost_masters(hosts) {
         return Ok(repair);
     }
-    if Losses::of(inventory, RepairScope::default())?.are_certain() || lacks_external_files(&hosts)
-    {
+    if Losses::of(inventory, RepairScope::default())?.are_certain() || lacks_external_files(hosts) {
         return Ok(Repair::PutFilesBack);
     }
     // The quorum may be that of a member which has started empty.
@@ -84,19 +105,19 @@ pub fn least_loss(inventory: &Inventory) -> Result<Repair, Refusal> {
     if let Some(moved) = hosts
         .members()
         .filter(|it| it.left.has_writes())
-        .find_map(|it| renamed_data(&hosts, it))
+        .find_map(|it| renamed_data(hosts, it))
     {
         return Ok(moved);
     }
     if hosts.has_quorum() {
-        let lost = members_to_replace(&hosts);
+        let lost = members_to_replace(hosts);
         return Ok(if lost.is_empty() {
             Repair::Nothing
         } else {
             Repair::Replace(lost)
         });
     }
-    Ok(without_quorum(&hosts))
+    Ok(without_quorum(hosts))
 }
 
 /// Returns the repair for masters that are all lost while their external etcd runs.

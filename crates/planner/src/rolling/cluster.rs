@@ -167,6 +167,11 @@ impl RollingCluster {
                 leads,
             )
         });
+        tracing::info!(
+            order = ?Vec::from_iter(members.iter().map(|it| it.spec.name.as_str())),
+            leader = self.view.leader().map(|it| it.info.display_name()),
+            "a member that is down or disagrees goes first, and the leader last"
+        );
         members
     }
 

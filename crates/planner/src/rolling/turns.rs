@@ -117,7 +117,14 @@ impl<'a> Rolling<'a> {
     pub(super) fn add_turn(&mut self, turn: Turn<'_>) -> Result<(), Refusal> {
         let name = turn.name;
         self.ensure_can_spare(name, turn.member)?;
-        tracing::debug!(member = %name, "the cluster can spare this member for its turn");
+        tracing::info!(
+            node = %name,
+            is_healthy = turn.member.is_healthy(),
+            disagrees = turn.member.disagrees(),
+            voters = self.quorum.voters,
+            healthy_voters = self.quorum.healthy,
+            "the cluster can spare this member for its turn"
+        );
         if !self.is_verified {
             self.verify();
         }
@@ -149,6 +156,12 @@ impl<'a> Rolling<'a> {
         let Some(next) = successor(self.situation.view, self.leader, &self.at_risk) else {
             return;
         };
+        tracing::info!(
+            from = %member.info.display_name(),
+            to = %next.info.display_name(),
+            is_at_risk = self.at_risk.contains(&next.info.id),
+            "the leader hands over to the healthy voter with the longest log, if possible on a ready node"
+        );
         let transfer = MoveLeader {
             to: Some(next.info.id),
             name: next.info.display_name(),

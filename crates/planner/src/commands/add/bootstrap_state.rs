@@ -81,7 +81,7 @@ impl<'a> Builder<'a> {
                 Ok([self.bootstrap_notes(true), restarts.notes].concat())
             }
             Err(refusal) if !self.steps.is_empty() || self.request.existing.in_apply.is_some() => {
-                tracing::debug!(id = %refusal.id, "the restart is postponed");
+                tracing::info!(refusal = %refusal.id, "postponing the restart of the members that could bootstrap");
                 self.steps.extend(surroundings.leftover_drains());
                 let reason = format!("The restart is postponed: {}.", refusal.what);
                 Ok([vec![reason], self.bootstrap_notes(false)].concat())

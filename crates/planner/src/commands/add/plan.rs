@@ -54,6 +54,12 @@ pub(crate) fn plan(request: &Planning<AddRequest>, facts: &Facts) -> Result<Plan
     let joining = builder.joining();
     builder.stage_services(&joining)?;
     for (index, target) in joining.iter().enumerate() {
+        tracing::info!(
+            node = %target.name,
+            position = index + 1,
+            membership = ?builder.membership_of(target),
+            "the member joins; an existing learner goes first, because etcd allows only one"
+        );
         let is_last = index + 1 == joining.len();
         builder.join(target, if is_last { 0 } else { SETTLE_SECONDS })?;
     }

@@ -102,6 +102,11 @@ pub fn plan_all(
     let outdated =
         outdated.filter(|((node, _), program)| program.has_outdated_leaf && is_selected(node));
     draft.due.extend(outdated.map(|(key, _)| key.clone()));
+    tracing::info!(
+    down = ?Vec::from_iter(down.iter().map(NodeName::as_str)),
+    programs = draft.due.len(),
+    "nodes that an expiry has stopped restart together, and the others in turn"
+    );
     draft.restart_and_verify(&down)?;
     Ok(draft.finish_renewal("certs renew", "renew all certificates"))
 }

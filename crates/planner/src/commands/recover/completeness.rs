@@ -120,6 +120,13 @@ pub fn verdict(history: &History<'_>, disks: &[Disk], past: &PastEvents) -> Verd
     }
     let voters_now = memberships.last().cloned().unwrap_or_default();
     doubts.extend(signs_of_stale_disks(&voters_now, disks, past));
+    tracing::info!(
+        last_index = end.index,
+        logs_within = found,
+        voters,
+        ?doubts,
+        "checked whether the recovered history has every acknowledged write"
+    );
     Verdict {
         witnesses: found,
         voters,

@@ -58,6 +58,10 @@ pub fn course(
     if let Some((earlier, lost)) = &earlier
         && earlier.is_under_way(observation)
     {
+        tracing::info!(
+            is_done = earlier.is_done,
+            "an earlier recovery has begun, so the disks are not read again"
+        );
         if earlier.is_done {
             return Ok(Course::Nothing);
         }
@@ -80,6 +84,7 @@ pub fn course(
     };
     Ok(match (earlier, without) {
         (Some((earlier, _)), Some(without)) if is_current(&earlier) => {
+            tracing::info!(file = %earlier.file.display(), "an earlier run has saved all that the disks hold");
             let mut rescued = Rescued::by(&earlier, vec![earlier.verdict.clone()]);
             rescued.checked = log_positions(observation);
             Course::Restore(rescued, without)

@@ -40,6 +40,7 @@ pub(super) fn plan(
     options: &Options,
 ) -> Result<Plan, Refusal> {
     if is_repair_due(inventory, request, options)? {
+        tracing::info!(to = %request.to, "members are down because of their release, so they are repaired first");
         return repair::plan(inventory, request, options);
     }
     let cluster = &RollingCluster::of(inventory, options)?;

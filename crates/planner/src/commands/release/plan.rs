@@ -44,6 +44,7 @@ pub(super) fn plan(
         })
     };
     let is_minor_upgrade = to.minor() > facts.cluster_version;
+    log_due(to, facts, &due);
     // A member with the newer release would keep etcd from ever ending that downgrade.
     if is_minor_upgrade && facts.is_downgrading {
         let what = "etcd has not ended the last downgrade yet";
@@ -101,6 +102,16 @@ pub(super) fn plan(
     let mut plan = rolling.finish(command, &format!("{command} the etcd"));
     plan.headline += &format!(" to {to}");
     Ok(plan)
+}
+
+fn log_due(to: &EtcdVersion, facts: &Facts, due: &[&Member]) {
+    tracing::info!(
+        %to,
+        cluster_version = ?facts.cluster_version,
+        is_downgrading = facts.is_downgrading,
+        due = ?Vec::from_iter(due.iter().map(|it| it.spec.name.as_str())),
+        "the members are due that run another release, or would at their next start"
+    );
 }
 
 /// Adds the step that pulls a static pod's new image.

@@ -24,6 +24,7 @@ pub(super) fn plan(request: &Planning<RemoveRequest>, facts: &Facts, repointing:
     let mut checked = vec![working_voters(before)];
     let mut notes = Vec::new();
     let serves_second_cluster = facts.serves_second_cluster(&request.spec);
+    log_decision(&name, facts, serves_second_cluster, &repointing);
     if serves_second_cluster {
         host_steps(request, facts, before, &mut steps);
         notes.push(second_cluster_note(&name, !steps.is_empty()));
@@ -92,6 +93,20 @@ pub(super) fn plan(request: &Planning<RemoveRequest>, facts: &Facts, repointing:
         repointed,
     );
     plan
+}
+
+fn log_decision(name: &str, facts: &Facts, serves_second_cluster: bool, repointing: &Plan) {
+    let after = quorum_status_after(facts);
+    tracing::info!(
+        member = name,
+        is_listed = facts.listed.is_some(),
+        is_host_reached = matches!(facts.host, Host::Found(_)),
+        serves_second_cluster,
+        repoints_apiservers = !repointing.is_empty(),
+        voters_after = after.voters,
+        healthy_after = after.healthy,
+        "planning the removal"
+    );
 }
 
 fn second_cluster_note(name: &str, is_stopped: bool) -> String {

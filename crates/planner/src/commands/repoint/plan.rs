@@ -34,6 +34,12 @@ pub(super) fn plan(
         let Some((current, desired, target)) = parts(node) else {
             continue;
         };
+        tracing::info!(
+            node = %node.name,
+            is_up_to_date = node.is_up_to_date(),
+            is_ready = node.ready.is_ok(),
+            "an apiserver is repointed unless it is up to date"
+        );
         if node.is_up_to_date() {
             repointed.insert(0, target.clone());
         } else {

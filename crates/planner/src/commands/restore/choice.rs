@@ -89,10 +89,15 @@ pub enum Choice {
 /// # Errors
 /// The backup would lose writes that can be kept, and only the operator can do what keeps them.
 pub fn choose(inventory: &Inventory, intent: &Intent) -> Result<Choice, Refusal> {
+    tracing::info!(goal = ?intent.goal, unfinished = ?intent.unfinished, "choosing how to restore");
     let use_backup = || {
         let moved = Hosts::of(inventory)
             .ok()
             .and_then(|hosts| moved_data(&hosts));
+        tracing::info!(
+            has_data_elsewhere = moved.is_some(),
+            "the data comes from the backup"
+        );
         let what = moved.as_ref().and_then(describe);
         let warning = what.map(|what| format!("{what}. That data is left alone."));
         Ok(Choice::UseBackup { warning })

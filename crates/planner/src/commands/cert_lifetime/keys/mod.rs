@@ -105,6 +105,13 @@ impl Course {
             RotationStage::Retire => !keeps_old,
             earlier => Some(*earlier) > done,
         });
+        tracing::info!(
+            ?done,
+            ?stages,
+            needs_person,
+            keeps_old,
+            "decided how far this run of the rotation goes"
+        );
         Ok(Self {
             keys: rotation.record.keys.clone(),
             stages,
