@@ -97,10 +97,10 @@ fn no_advice_spells_a_command() {
         "src/cli/overview.rs",
         "src/cli/suggestions.rs",
         "crates/manifest/src/frontend/lint/rule.rs",
+        "crates/manifest/src/lint/rule.rs",
         "crates/planner/src/examine/doctor/metrics.rs",
         "crates/planner/src/findings/id.rs",
     ];
-    let row_of_reference = Regex::new(r#"(?m)^ {8}fix: "[^"]*",$"#).unwrap();
     let comment_or_heading =
         Regex::new(r##"" ?# [^"]*"|text\.(note|heading)\("[^"]*"|such as etcdha exporter"##)
             .unwrap();
@@ -112,10 +112,7 @@ fn no_advice_spells_a_command() {
     );
     let command = Regex::new(&format!(r"\betcdha ({})\b", commands.join("|"))).unwrap();
     let mut found = Vec::new();
-    for (file, mut code) in product_code() {
-        if file.starts_with("crates/manifest/src/lint/rules/") {
-            code = row_of_reference.replace_all(&code, "").into_owned();
-        }
+    for (file, code) in product_code() {
         let code = comment_or_heading.replace_all(&code, "");
         if !pages.contains(&file.as_str()) {
             found.extend(

@@ -109,11 +109,11 @@ fn pages() -> [(&'static str, String); 7] {
         ),
         (
             "a rule of etcdha lint for manifests",
-            etcdha_manifest::lint::document(),
+            etcdha_manifest::lint::Rule::document(),
         ),
         (
             "a rule of etcdha lint for load balancers",
-            etcdha_manifest::frontend::lint::document(),
+            etcdha_manifest::frontend::lint::Rule::document(),
         ),
     ]
 }

@@ -147,15 +147,16 @@ fn the_rules_for_snapshots_are_documented() {
 
 #[test]
 fn the_rules_for_manifests_are_documented() {
-    check_document("docs/reference/lint-rules.md", &lint::document());
+    check_document("docs/reference/lint-rules.md", &lint::Rule::document());
 }
 
 #[test]
 fn the_rules_for_front_ends_are_documented() {
-    check_document(
-        "docs/reference/frontend-rules.md",
-        &etcdha_manifest::frontend::lint::document(),
-    );
+    let page = [
+        etcdha_manifest::frontend::lint::Rule::document(),
+        etcdha_workflow::frontend::local::Rule::document(),
+    ];
+    check_document("docs/reference/frontend-rules.md", &page.join("\n"));
 }
 
 #[test]

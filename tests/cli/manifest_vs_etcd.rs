@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use etcdha_manifest::lint::all_rules;
+use etcdha_manifest::lint::Rule;
 use etcdha_testbed::{Binaries, EtcdRelease};
 
 use crate::harness::Sandbox;
@@ -65,7 +65,11 @@ fn lint_expects_an_exit(sandbox: &Sandbox, flags: &[String]) -> bool {
     let run = sandbox.run("lint etcd.yaml --no-host-files -o json");
     let document: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
     let found = document["manifests"]["findings"].as_array().unwrap();
-    let is_exit = |id: &str| all_rules().any(|rule| rule.id == id && rule.why.contains("exits"));
+    let is_exit = |id: &str| {
+        Rule::ALL
+            .iter()
+            .any(|rule| rule.id() == id && rule.why().contains("exits"))
+    };
     // Ignore other findings: the test supplies its own data directory.
     found
         .iter()

@@ -77,7 +77,7 @@ impl MemberConfig {
 /// Fills in what a member's manifest says.
 pub fn read_pod(config: &mut MemberConfig, pod: &ServiceFile) {
     config.bootstrap = Bootstrap::of_pod(&pod.text);
-    config.join_edit = joining_pod(&pod.text).map(|new| joining_edit(pod, new));
+    config.join_edit = joining_pod(&pod.text).map(|new| joining_edit(pod, &new));
     let file = pod.path.display().to_string();
     let Ok(parsed) = StaticPod::parse(pod.text.as_bytes()) else {
         return;
@@ -85,7 +85,7 @@ pub fn read_pod(config: &mut MemberConfig, pod: &ServiceFile) {
     config.pod = EtcdSetup::of_pod(pod.path.clone(), &parsed);
     let findings = errors_of_running(&file, parsed).into_iter();
     let errors = findings.map(|finding| ConfigError {
-        rule: finding.rule.id.to_owned(),
+        rule: finding.rule.id().to_owned(),
         message: format!("{file}:{}: {}", finding.location.line, finding.message),
         fix: finding.fix,
     });
@@ -93,13 +93,13 @@ pub fn read_pod(config: &mut MemberConfig, pod: &ServiceFile) {
 }
 
 /// Returns the step that gives a member's file the contents with which it bootstraps no cluster.
-pub fn joining_edit(old: &ServiceFile, contents: String) -> WriteFile {
+pub fn joining_edit(old: &ServiceFile, contents: &str) -> WriteFile {
     let name = old.path.file_name().unwrap_or_default().display();
     WriteFile {
         what: format!("{name} (state: existing)"),
         path: old.path.clone(),
         mode: old.mode,
-        contents: old.text.edited(&contents),
+        contents: old.text.edited(contents),
         expect: FileExpectation::of_text(&old.text),
         starts: None,
     }

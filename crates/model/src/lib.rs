@@ -11,6 +11,7 @@ mod duration;
 mod endpoint;
 pub mod etcd;
 mod etcd_faults;
+mod explanation;
 mod file_text;
 mod finding;
 mod fix;
@@ -55,6 +56,7 @@ pub use etcd_faults::{
     ETCD_FAULTS, EtcdFault, FORGOTTEN_PROMOTIONS, FaultScope, KILLED_WHILE_DEFRAGMENTING,
     NO_ADDITION_WITH_ONE_DOWN, PROMOTION_REPAIR_RELEASE, PatchRange, UPDATE_PROMOTES,
 };
+pub use explanation::{Explanation, reference_table};
 pub use file_text::FileText;
 pub use finding::{Finding, Severity};
 pub use fix::Fix;

@@ -53,7 +53,7 @@ impl Report for CheckReport {
     fn document(&self) -> impl Serialize {
         let findings = self.0.findings.iter().map(|finding| v1::FrontendFinding {
             severity: finding.severity.as_str(),
-            id: finding.rule,
+            id: finding.rule.id(),
             message: &finding.message,
             fix: &finding.fix,
         });
@@ -69,7 +69,7 @@ impl Report for CheckReport {
         for finding in &self.0.findings {
             let severity = finding.severity.as_str();
             let painted = Style::from(finding.severity).paint(severity);
-            table.row([painted, finding.rule.to_owned(), finding.message.clone()]);
+            table.row([painted, finding.rule.to_string(), finding.message.clone()]);
         }
         page.table(&table);
         // Several findings may have the same fix.

@@ -70,8 +70,8 @@ impl LintDocument {
 
 fn finding(found: &Finding) -> v1::ManifestFinding {
     v1::ManifestFinding {
-        rule: found.rule.id,
-        name: found.rule.name,
+        rule: found.rule.id(),
+        name: found.rule.name(),
         severity: found.severity.as_str(),
         path: found.location.file.clone(),
         line: found.location.line,
@@ -83,8 +83,8 @@ fn finding(found: &Finding) -> v1::ManifestFinding {
 
 fn unchecked(rule: &Unchecked) -> v1::UncheckedRule {
     v1::UncheckedRule {
-        rule: rule.rule,
-        name: rule.name,
+        rule: rule.rule.id(),
+        name: rule.rule.name(),
         path: rule.file.clone(),
         missing: match rule.missing {
             Missing::HostFiles => "host-files",
@@ -123,7 +123,8 @@ fn print_finding(page: &mut Page, found: &Finding, files: usize) {
     let severity = style.paint(&format!("{:<7}", found.severity));
     page.line(format!(
         "{location}  {severity}  {} {}",
-        found.rule.id, found.rule.name
+        found.rule.id(),
+        found.rule.name()
     ));
     page.line(format!("    {}", sanitize(&found.message)));
     if files > 1 {
@@ -154,7 +155,7 @@ fn summary(report: &LintReport) -> String {
 
 /// Describes which rules were skipped, and how to enable them.
 fn unchecked_hint(report: &LintReport, missing: Missing) -> Option<String> {
-    let rules: BTreeSet<&str> = report
+    let rules: BTreeSet<_> = report
         .unchecked
         .iter()
         .filter(|unchecked| unchecked.missing == missing)

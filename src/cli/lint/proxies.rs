@@ -29,20 +29,20 @@ impl Linted {
     pub(super) fn keep_only_errors(&mut self) {
         self.report
             .findings
-            .retain(|found| found.rule.severity == Severity::Error);
+            .retain(|found| found.rule.severity() == Severity::Error);
     }
 
     pub(super) fn json(&self) -> v1::FrontendLint<'_> {
         let report = &self.report;
         let findings = report.findings.iter().map(|found| v1::FrontendLintFinding {
-            rule: found.rule.id,
-            name: found.rule.name,
-            severity: found.rule.severity.as_str(),
+            rule: found.rule.id(),
+            name: found.rule.name(),
+            severity: found.rule.severity().as_str(),
             path: &found.location.file,
             line: found.location.line,
             message: &found.message,
-            why: found.rule.why,
-            fix: found.rule.fix,
+            why: found.rule.why(),
+            fix: found.rule.fix(),
         });
         let checked = report.checked.iter().map(|it| v1::FrontendLintChecked {
             path: &it.file,
@@ -68,7 +68,7 @@ impl Linted {
 
     fn count(&self, severity: Severity) -> usize {
         let found = self.report.findings.iter();
-        found.filter(|it| it.rule.severity == severity).count()
+        found.filter(|it| it.rule.severity() == severity).count()
     }
 
     /// Summarizes what was checked, by program: `haproxy (2 files, 6 servers)`.
@@ -132,13 +132,17 @@ impl Linted {
 
 fn print_finding(page: &mut Page, found: &Finding) {
     let rule = found.rule;
-    let style = Style::from(rule.severity);
+    let style = Style::from(rule.severity());
     let location = format!("{}:{}", sanitize(&found.location.file), found.location.line);
-    let severity = style.paint(&format!("{:<7}", rule.severity.as_str()));
+    let severity = style.paint(&format!("{:<7}", rule.severity().as_str()));
     let location = Style::Strong.paint(&location);
-    page.line(format!("{location}  {severity}  {} {}", rule.id, rule.name));
-    page.line(format!("    {}: {}", sanitize(&found.message), rule.why));
-    page.line(format!("    {} {}", Style::Good.paint("fix:"), rule.fix));
+    page.line(format!(
+        "{location}  {severity}  {} {}",
+        rule.id(),
+        rule.name()
+    ));
+    page.line(format!("    {}: {}", sanitize(&found.message), rule.why()));
+    page.line(format!("    {} {}", Style::Good.paint("fix:"), rule.fix()));
 }
 
 pub(super) fn check(files: &[PathBuf], session: &Session) -> Result<Linted, CliError> {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_manifest::lint::all_rules;
+use etcdha_manifest::lint::Rule;
 use etcdha_planner::request::{AddRequest, ExistingMembers, RemoveRequest};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::new_host::EtcdProgram;
@@ -116,9 +116,11 @@ pub(in crate::cli) struct LintArgs {
 }
 
 fn lint_rule(text: &str) -> Result<String, String> {
-    let rule = all_rules().find(|rule| rule.id == text || rule.name == text);
+    let rule = Rule::ALL
+        .iter()
+        .find(|rule| rule.id() == text || rule.name() == text);
     let rule = rule.ok_or("expected the id or the name of a lint rule, such as M069")?;
-    Ok(rule.id.to_owned())
+    Ok(rule.id().to_owned())
 }
 
 /// The program for hosts that have no etcd.

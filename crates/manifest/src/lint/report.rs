@@ -3,20 +3,10 @@
 pub use etcdha_model::Severity;
 
 use super::rule::Rule;
-use super::rules::UNREADABLE;
 use crate::ManifestError;
 
 /// A rule violation at one location.
-pub type Finding = etcdha_model::Finding<RuleName, Location>;
-
-/// Identifies a rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RuleName {
-    /// Such as `M012`.
-    pub id: &'static str,
-    /// Such as `cert-outside-mounts`.
-    pub name: &'static str,
-}
+pub type Finding = etcdha_model::Finding<Rule, Location>;
 
 /// A position in one of the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,10 +31,7 @@ pub enum Missing {
 /// A rule that could not be applied to a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Unchecked {
-    /// The rule's id.
-    pub rule: &'static str,
-    /// The rule's name.
-    pub name: &'static str,
+    pub rule: Rule,
     /// The file, as it was given.
     pub file: String,
     /// What was missing.
@@ -64,29 +51,23 @@ pub struct LintReport {
 impl LintReport {
     /// Adds a file that is not a pod. Such files are listed before all other findings.
     pub fn push_unreadable(&mut self, file: &str, error: &ManifestError) {
-        let Rule {
-            id,
-            name,
-            severity,
-            fix,
-            ..
-        } = UNREADABLE;
+        let rule = Rule::NotAPod;
         self.files += 1;
         let finding = Finding {
-            rule: RuleName { id, name },
-            severity,
+            rule,
+            severity: rule.severity(),
             location: Location {
                 file: file.to_owned(),
                 line: error.at.line,
                 column: error.at.column,
             },
             message: format!("{}; expected {}", error.found, error.expected),
-            fix: fix.to_owned(),
+            fix: rule.fix().to_owned(),
         };
         let unreadable = self
             .findings
             .iter()
-            .take_while(|finding| finding.rule.id == id);
+            .take_while(|finding| finding.rule == rule);
         self.findings.insert(unreadable.count(), finding);
     }
 

@@ -1,9 +1,9 @@
 //! Applies every rule to every file.
 
+use super::check::{Check, Sink};
 use super::file_set::FileSet;
-use super::report::{Finding, LintReport, Location, RuleName, Unchecked};
-use super::rule::{Check, Rule, Sink};
-use super::rules::RULES;
+use super::report::{Finding, LintReport, Location, Unchecked};
+use super::rules::CHECKS;
 use super::subject::{LintFile, Workload};
 use crate::flags::Program;
 
@@ -12,17 +12,14 @@ pub fn lint(files: &[LintFile]) -> LintReport {
     let file_set = FileSet::new(files);
     let mut found: Vec<(usize, Finding)> = Vec::new();
     let mut unchecked = Vec::new();
-    for rule in RULES.iter().copied().flatten() {
-        let sink = apply(rule, &file_set);
+    for &(rule, check) in CHECKS.iter().copied().flatten() {
+        let sink = apply(check, &file_set);
         for problem in sink.problems {
             found.push((
                 problem.file,
                 Finding {
-                    rule: RuleName {
-                        id: rule.id,
-                        name: rule.name,
-                    },
-                    severity: rule.severity,
+                    rule,
+                    severity: rule.severity(),
                     location: Location {
                         file: files[problem.file].file.clone(),
                         line: problem.at.line,
@@ -34,8 +31,7 @@ pub fn lint(files: &[LintFile]) -> LintReport {
             ));
         }
         unchecked.extend(sink.unknown.into_iter().map(|(file, missing)| Unchecked {
-            rule: rule.id,
-            name: rule.name,
+            rule,
             file: files[file].file.clone(),
             missing,
         }));
@@ -56,7 +52,7 @@ pub fn lint(files: &[LintFile]) -> LintReport {
     }
 }
 
-fn apply(rule: &Rule, file_set: &FileSet<'_>) -> Sink {
+fn apply(check: Check, file_set: &FileSet<'_>) -> Sink {
     let mut sink = Sink::default();
     let of = |program: Program| {
         file_set
@@ -64,8 +60,7 @@ fn apply(rule: &Rule, file_set: &FileSet<'_>) -> Sink {
             .iter()
             .filter(move |w| w.program == program && !w.has_hidden_flags())
     };
-    match rule.check {
-        Check::Parse => {}
+    match check {
         Check::File(check) => {
             for (index, file) in file_set.files.iter().enumerate() {
                 sink.file = index;

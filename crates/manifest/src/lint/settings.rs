@@ -8,6 +8,7 @@ use etcdha_model::systemd::ServiceFile;
 use serde_json::{Value, json};
 
 use super::report::{Finding, Location};
+use super::rule::Rule;
 use super::run::lint;
 use super::subject::LintFile;
 use crate::etcd_service::{EtcdService, EtcdSettings, variable};
@@ -16,15 +17,49 @@ use crate::kubeadm::objects;
 use crate::pod::StaticPod;
 
 /// The rules that need nothing but one flag.
-const SINGLE_FLAG_RULES: [&str; 22] = [
-    "M020", "M021", "M024", "M025", "M027", "M028", "M029", "M030", "M031", "M044", "M045", "M050",
-    "M051", "M053", "M059", "M067", "M068", "M069", "M081", "M082", "M089", "M106",
+const SINGLE_FLAG_RULES: [Rule; 22] = [
+    Rule::PeerClientCertAuthOff,
+    Rule::ClientCertAuthOff,
+    Rule::ClientHttp,
+    Rule::PeerHttp,
+    Rule::SelfSignedTls,
+    Rule::MetricsExposed,
+    Rule::SanCheckOff,
+    Rule::BadUrl,
+    Rule::ListenOnName,
+    Rule::InitialClusterMalformed,
+    Rule::ClusterStateValue,
+    Rule::LiteralQuotes,
+    Rule::UnknownFlag,
+    Rule::DeprecatedFlag,
+    Rule::BadValue,
+    Rule::QuotaTooLarge,
+    Rule::ForceNewCluster,
+    Rule::NoFsync,
+    Rule::EtcdServersHttp,
+    Rule::EtcdServersMalformed,
+    Rule::EtcdServersMixed,
+    Rule::FlagInBothSpellings,
 ];
 
 /// The rules that compare the flags of one member with each other.
-const WHOLE_MEMBER_RULES: [&str; 16] = [
-    "M022", "M023", "M026", "M032", "M033", "M037", "M038", "M040", "M041", "M042", "M043", "M046",
-    "M049", "M100", "M101", "M102",
+const WHOLE_MEMBER_RULES: [Rule; 16] = [
+    Rule::TrustedCaMissing,
+    Rule::PeerTrustedCaMissing,
+    Rule::KeyPairMissing,
+    Rule::ListenLoopbackOnly,
+    Rule::AdvertiseUnreachable,
+    Rule::AdvertiseNotListened,
+    Rule::PortTwice,
+    Rule::NameNotInInitialCluster,
+    Rule::MemberTwice,
+    Rule::PeerUrlTwice,
+    Rule::PeerUrlDiffers,
+    Rule::ExistingAlone,
+    Rule::InitialClusterMissing,
+    Rule::AdvertiseMissing,
+    Rule::SingleMemberOutOfReach,
+    Rule::ClientCertificatesImplied,
 ];
 
 /// The flags with which kubeadm secures a member, unless its configuration replaces them.
@@ -54,10 +89,10 @@ pub fn lint_service(service: &EtcdService) -> Result<Vec<Finding>, String> {
     let files: Vec<_> = service.files().collect();
     let mut findings = Vec::new();
     for (flag, mut finding) in lint_flags("etcd", &settings)? {
-        let id = finding.rule.id;
+        let rule = finding.rule;
         let is_certain = is_whole || flag.is_some();
-        if (SINGLE_FLAG_RULES.contains(&id) && is_certain)
-            || (WHOLE_MEMBER_RULES.contains(&id) && is_whole)
+        if (SINGLE_FLAG_RULES.contains(&rule) && is_certain)
+            || (WHOLE_MEMBER_RULES.contains(&rule) && is_whole)
         {
             finding.location = locate(&files, flag.as_deref());
             findings.push(finding);
@@ -85,7 +120,7 @@ pub fn lint_kubeadm(file: &ServiceFile) -> Result<Vec<Finding>, String> {
             found.extend(of_apiserver.map(|(_, finding)| (Some("endpoints".to_owned()), finding)));
         }
         for (flag, mut finding) in found {
-            if SINGLE_FLAG_RULES.contains(&finding.rule.id) {
+            if SINGLE_FLAG_RULES.contains(&finding.rule) {
                 finding.location = locate(&[file], flag.as_deref());
                 findings.push(finding);
             }
@@ -178,7 +213,6 @@ fn locate(files: &[&ServiceFile], flag: Option<&str>) -> Location {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lint::all_rules;
 
     fn file(text: &str) -> ServiceFile {
         ServiceFile {
@@ -189,15 +223,8 @@ mod tests {
     }
 
     fn summary(findings: &[Finding]) -> Vec<String> {
-        let line = |it: &Finding| format!("{} {}", it.location.line, it.rule.id);
+        let line = |it: &Finding| format!("{} {}", it.location.line, it.rule);
         findings.iter().map(line).collect()
-    }
-
-    #[test]
-    fn the_selected_rules_exist() {
-        for id in SINGLE_FLAG_RULES.iter().chain(&WHOLE_MEMBER_RULES) {
-            assert!(all_rules().any(|rule| rule.id == *id), "{id}");
-        }
     }
 
     #[test]

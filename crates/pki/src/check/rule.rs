@@ -3,8 +3,6 @@
 //! Invariant: an id is never reused for another meaning. Ids are grouped by tens: files, keys,
 //! bundles, authorities, trust, time, names, usages, strength, duplicates, nodes.
 
-use std::fmt;
-
 etcdha_model::rules! {
     /// A rule that a tree of certificates can break.
     table "# Findings of `etcdha certs check`\n\nIds are stable. An error fails or is unsafe today. Whether \
@@ -135,10 +133,4 @@ etcdha_model::rules! {
     SharedByNodes "P102" "shared-by-nodes";
     /// A running server presents another certificate than the one in its file.
     ServedDiffers "P103" "served-differs";
-}
-
-impl fmt::Display for Rule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.id())
-    }
 }

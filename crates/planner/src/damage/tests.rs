@@ -6,7 +6,8 @@ use etcdha_inventory::programs::{
     FrozenProcess, LintViolation, NodeHealth, Service, ServiceRole, ServiceState,
 };
 use etcdha_inventory::{Access, Fact, Inventory, Runs, Trouble, UnfinishedRun};
-use etcdha_manifest::lint::{Severity, all_rules};
+use etcdha_manifest::frontend::lint::Rule as BalancerRule;
+use etcdha_manifest::lint::{Rule as ManifestRule, Severity};
 use etcdha_model::{ClusterId, MemberId, RefusalId};
 use etcdha_steps::{Action, Plan};
 
@@ -240,28 +241,33 @@ fn the_lowest_broken_part_comes_first() {
 
 #[test]
 fn doctor_reports_every_rule_of_lint() {
-    let of_manifests = all_rules().map(|rule| (rule.id, rule.severity == Severity::Error));
-    let of_balancers = etcdha_manifest::frontend::lint::RULES
+    let of_manifests = ManifestRule::ALL.iter().map(|&rule| {
+        (
+            FindingId::ManifestRule(rule),
+            rule.severity() == Severity::Error,
+        )
+    });
+    let of_balancers = BalancerRule::ALL
         .iter()
-        .map(|rule| (rule.id, rule.id == "F003"));
+        .map(|&rule| (FindingId::BalancerRule(rule), rule.id() == "F003"));
     for (id, is_urgent) in of_manifests.chain(of_balancers) {
         let mut inventory = healthy(3);
         inventory.etcd = Fact::NotCollected;
         inventory.lint = Fact::Known(vec![LintViolation {
-            rule: id.to_owned(),
+            rule: id.to_string(),
             node: "m1".to_owned(),
             place: "etcd.yaml:1".to_owned(),
             message: "wrong".to_owned(),
             fix: "correct it".to_owned(),
         }]);
         let found = examine(&inventory).findings;
-        let reported = found.iter().find(|it| it.id == FindingId::LintRule(id));
+        let reported = found.iter().find(|it| it.id == id);
         assert_eq!(
             reported.map(|it| it.danger == Danger::Warning),
             Some(is_urgent),
             "{id}"
         );
-        assert_eq!(id.parse(), Ok(FindingId::LintRule(id)));
+        assert_eq!(id.as_str().parse(), Ok(id));
     }
 }
 

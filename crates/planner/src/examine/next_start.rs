@@ -3,6 +3,7 @@
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Fact, KubernetesView, MemberConfig};
 use etcdha_manifest::bootstrap::Bootstrap;
+use etcdha_manifest::lint::Rule;
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, MemberSpec};
 
@@ -13,7 +14,7 @@ use crate::kubeadm_config::by_hand;
 use crate::request::AddRequest;
 
 /// The rule of `lint` for a data directory that is not on the host.
-pub(super) const OUTSIDE_MOUNTS_RULE: &str = "M016";
+pub(super) const OUTSIDE_MOUNTS_RULE: &str = Rule::DataDirOutsideMounts.id();
 
 /// Returns the problems and the notes for `status`. A single member can't cause a split, and one
 /// that is being removed serves no apiserver.

@@ -3,6 +3,7 @@
 //! A table has the links between particular kinds of finding. Beyond those, a fault explains what fails
 //! in the layers above it.
 
+use etcdha_manifest::lint::Rule as ManifestRule;
 use etcdha_pki::check::Rule;
 
 use super::{Danger, Finding, FindingId, Layer, Nature};
@@ -81,7 +82,7 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
                 ],
             )
         }
-        Id::LintRule(rule) => causes_of_lint(rule),
+        Id::ManifestRule(_) | Id::BalancerRule(_) => causes_of_lint(effect),
         Id::ApiserverDown => [
             same_subject(&POD_FAULTS),
             same_subject(&[Id::HostUnreachable, Id::MemberDown]),
@@ -115,15 +116,17 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
 }
 
 /// Some rules of `lint` find what a finding of its own says too. The others may follow from damage.
-fn causes_of_lint(rule: &str) -> Vec<(FindingId, Link)> {
+fn causes_of_lint(id: FindingId) -> Vec<(FindingId, Link)> {
     use FindingId as Id;
-    let same = match rule {
-        "M024" | "M025" => Id::PlainHttp,
-        "M003" => Id::ManifestCopied,
-        "M016" => Id::DataInContainer,
-        "M068" => Id::ForceNewCluster,
-        "M074" => Id::CertificateRule(Rule::Expired),
-        "M075" => Id::CertificateRule(Rule::ExpiresSoon),
+    let same = match id {
+        Id::ManifestRule(ManifestRule::ClientHttp | ManifestRule::PeerHttp) => Id::PlainHttp,
+        Id::ManifestRule(ManifestRule::TwoFilesOnePod) => Id::ManifestCopied,
+        Id::ManifestRule(ManifestRule::DataDirOutsideMounts) => Id::DataInContainer,
+        Id::ManifestRule(ManifestRule::ForceNewCluster) => Id::ForceNewCluster,
+        Id::ManifestRule(ManifestRule::CertificateValidity) => Id::CertificateRule(Rule::Expired),
+        Id::ManifestRule(ManifestRule::CertificateExpires) => {
+            Id::CertificateRule(Rule::ExpiresSoon)
+        }
         _ => {
             let damage = [
                 Id::FilesLost,

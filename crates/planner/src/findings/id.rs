@@ -5,7 +5,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use etcdha_manifest::frontend::lint::Rule as BalancerRule;
+use etcdha_manifest::lint::Rule as ManifestRule;
 use etcdha_model::host::Rule as HostRule;
+use etcdha_model::{Explanation, reference_table};
 use etcdha_pki::check::Rule as CertificateRule;
 
 use super::{Area, Danger};
@@ -21,8 +24,10 @@ macro_rules! finding_ids {
             CertificateRule(CertificateRule),
             /// A rule of `node check` is violated. The rule's id is the finding's.
             HostRule(HostRule),
-            /// A rule of `lint` is violated. This is the rule's id, and the finding's.
-            LintRule(&'static str),
+            /// A rule of `lint` for load balancers is violated. The rule's id is the finding's.
+            BalancerRule(BalancerRule),
+            /// A rule of `lint` for manifests is violated. The rule's id is the finding's.
+            ManifestRule(ManifestRule),
         }
 
         impl FindingId {
@@ -34,7 +39,8 @@ macro_rules! finding_ids {
                     $(Self::$variant => $text,)+
                     Self::CertificateRule(rule) => rule.id(),
                     Self::HostRule(rule) => rule.id(),
-                    Self::LintRule(id) => id,
+                    Self::BalancerRule(rule) => rule.id(),
+                    Self::ManifestRule(rule) => rule.id(),
                 }
             }
 
@@ -43,8 +49,8 @@ macro_rules! finding_ids {
                     $(Self::$variant => Area::$area,)+
                     Self::CertificateRule(_) => Area::Certificates,
                     Self::HostRule(_) => Area::Hosts,
-                    Self::LintRule(id) if id.starts_with('F') => Area::Kubernetes,
-                    Self::LintRule(_) => Area::Etcd,
+                    Self::BalancerRule(_) => Area::Kubernetes,
+                    Self::ManifestRule(_) => Area::Etcd,
                 }
             }
 
@@ -52,7 +58,10 @@ macro_rules! finding_ids {
             pub fn danger(self) -> Danger {
                 match self {
                     $(Self::$variant => Danger::$danger,)+
-                    Self::CertificateRule(_) | Self::HostRule(_) | Self::LintRule(_) => Danger::Notice,
+                    Self::CertificateRule(_)
+                    | Self::HostRule(_)
+                    | Self::BalancerRule(_)
+                    | Self::ManifestRule(_) => Danger::Notice,
                 }
             }
         }
@@ -345,34 +354,35 @@ impl FindingId {
         let hosts = HostRule::ALL.iter().copied();
         own.chain(certificates.map(Self::CertificateRule))
             .chain(hosts.map(Self::HostRule))
-            .chain(etcdha_manifest::lint::all_rules().map(|rule| Self::LintRule(rule.id)))
-            .chain(
-                etcdha_manifest::frontend::lint::RULES
-                    .iter()
-                    .map(|rule| Self::LintRule(rule.id)),
-            )
+            .chain(ManifestRule::ALL.iter().copied().map(Self::ManifestRule))
+            .chain(BalancerRule::ALL.iter().copied().map(Self::BalancerRule))
+    }
+
+    /// Explains every id that is not a rule's.
+    pub fn explanations() -> Vec<Explanation> {
+        let explain = |&(id, summary): &(Self, &'static str)| Explanation {
+            id: id.as_str(),
+            name: None,
+            texts: vec![
+                ("Area", id.area().as_str()),
+                ("Danger", id.danger().as_str()),
+                ("Found", summary.trim()),
+            ],
+        };
+        Self::TABLE.iter().map(explain).collect()
     }
 
     /// Renders the Markdown page that lists the ids.
     pub fn document() -> String {
-        let mut page = "# Findings
+        let opening = "# Findings
 
 Every finding of [`etcdha doctor`](../guides/monitoring.md) has one of these ids, or the id of a
 rule of [`certs check`](certificate-rules.md), [`node check`](node-rules.md) or
 [`lint`](lint-rules.md), also [for load balancers](frontend-rules.md).
 `doctor --ignore ID` accepts a finding. The danger below is the usual one;
 it is higher where a fault stops the whole cluster.
-
-| Id | Area | Danger | Found |
-|---|---|---|---|
-"
-        .to_owned();
-        for (id, summary) in Self::TABLE {
-            let area = id.area().as_str();
-            let danger = id.danger().as_str();
-            page += &format!("| `{id}` | {area} | {danger} | {} |\n", summary.trim());
-        }
-        page
+";
+        format!("{opening}\n{}", reference_table(&Self::explanations()))
     }
 }
 

@@ -3,6 +3,7 @@
 use etcdha_inventory::{EtcdSetup, MemberConfig};
 use etcdha_manifest::bootstrap::{FORCE_FLAG, FORCE_VARIABLE, has_force_flag};
 use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_manifest::lint::Rule;
 use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 
 use crate::Request;
@@ -10,7 +11,7 @@ use crate::findings::{Finding, FindingId};
 use crate::request::AddRequest;
 
 /// The id of the lint rule about `--force-new-cluster`.
-pub const FORCE_RULE: &str = "M068";
+pub const FORCE_RULE: &str = Rule::ForceNewCluster.id();
 
 /// Refuses to restart a member that would remove all others when it starts. `changes` are the edits
 /// that come with the restart. They can't lift the refusal, because a rollback starts the old files.

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::Sink;
 use super::proxies::Proxies;
-use super::rule::WRONG_CHECK;
+use super::rule::Rule;
 use super::sink::Location;
 use super::variables::Variables;
 
@@ -59,7 +59,7 @@ pub(super) fn check<'t>(
     }
     if let Some((at, line)) = process_check.filter(|_| found.is_empty()) {
         let what = format!("it only checks that a process exists: {line}");
-        sink.report(WRONG_CHECK, at, what);
+        sink.report(Rule::WrongCheck, at, what);
     }
     for (at, line, target) in found {
         let is_held = |ip: IpAddr| held.contains(&ip) && !checks_own_addresses;
@@ -70,7 +70,7 @@ pub(super) fn check<'t>(
             }
             _ => continue,
         };
-        sink.report(WRONG_CHECK, at, format!("{what}: {line}"));
+        sink.report(Rule::WrongCheck, at, format!("{what}: {line}"));
     }
 }
 

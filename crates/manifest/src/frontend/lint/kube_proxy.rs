@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::rule::EXCLUDE_CIDRS;
+use super::rule::Rule;
 use super::sink::{Location, Sink};
 use super::{Expected, NEEDS_CLUSTER};
 use crate::yaml::{self, Tree};
@@ -65,7 +65,7 @@ fn check_one(tree: &Tree, begin: Location, expected: &Expected, sink: &mut Sink<
         let prefix = if vip.is_ipv4() { 32 } else { 128 };
         let what = format!("excludeCIDRs lacks {vip}/{prefix}");
         sink.report(
-            EXCLUDE_CIDRS,
+            Rule::ExcludeCidrs,
             Location::new(begin.file, begin.line + line),
             what,
         );

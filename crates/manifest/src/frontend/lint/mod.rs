@@ -27,9 +27,10 @@ mod variables;
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
 
+pub use etcdha_model::Severity;
 use etcdha_model::{ClusterSpec, MemberSpec, Role};
 pub use keepalived::called;
-pub use rule::{RULES, Rule, Severity, document};
+pub use rule::Rule;
 
 use self::blocks::parse_nginx;
 use self::include::Fragments;
@@ -59,7 +60,7 @@ pub struct LintFile {
 }
 
 /// A rule violation at one location.
-pub type Finding = etcdha_model::Finding<&'static Rule, FileLine>;
+pub type Finding = etcdha_model::Finding<Rule, FileLine>;
 
 /// A line in one of the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,16 +70,16 @@ pub struct FileLine {
     pub line: usize,
 }
 
-fn finding(rule: &'static Rule, file: &str, line: usize, message: String) -> Finding {
+fn finding(rule: Rule, file: &str, line: usize, message: String) -> Finding {
     Finding {
         rule,
-        severity: rule.severity,
+        severity: rule.severity(),
         location: FileLine {
             file: file.to_owned(),
             line,
         },
         message,
-        fix: rule.fix.to_owned(),
+        fix: rule.fix().to_owned(),
     }
 }
 
@@ -199,12 +200,12 @@ pub fn lint(files: &[LintFile], expected: Option<&Expected>) -> LintReport {
     for (index, kind) in kinds.iter().enumerate() {
         match kind {
             _ if included.contains(&index) => sink.mark_checked(index),
-            None => sink.report(rule::UNKNOWN_FILE, Location::new(index, 1), "what is this?"),
+            None => sink.report(Rule::UnknownFile, Location::new(index, 1), "what is this?"),
             Some(kind) => report_unchecked(index, *kind, &mut sink),
         }
     }
     if expected.is_some_and(|it| it.proxies_on_separate_hosts) {
-        sink.suppress(rule::PORT_CLASH);
+        sink.suppress(Rule::PortClash);
     }
     sink.into_report()
 }
@@ -225,7 +226,7 @@ fn report_unchecked(index: usize, kind: Kind, sink: &mut Sink<'_>) {
         }
         Kind::KubeProxy | Kind::Apiserver => return,
     };
-    sink.report(rule::NO_SERVERS, Location::new(index, 1), what);
+    sink.report(Rule::NoApiservers, Location::new(index, 1), what);
 }
 
 /// Checks nginx's files. Returns those that others include.
@@ -270,14 +271,14 @@ fn apiserver(index: usize, sink: &mut Sink<'_>) {
         let command = text.lines().position(is_apiserver_command);
         let what = format!("one of {count} apiservers has no --goaway-chance");
         let at = Location::new(index, command.unwrap_or(0) + 1);
-        sink.report(rule::GOAWAY_CHANCE, at, what);
+        sink.report(Rule::GoawayChance, at, what);
     }
 }
 
 /// A finding for an apiserver certificate that lacks a name that clients use.
 pub fn missing_name_finding(file: &str, name: &str) -> Finding {
     finding(
-        rule::CERTIFICATE_NAMES,
+        Rule::CertificateNames,
         file,
         1,
         format!("the certificate does not include {name}"),

@@ -7,9 +7,7 @@ use super::blocks::Block;
 use super::lexer::seconds;
 use super::pool::{Check, Member, Pool};
 use super::proxies::Proxies;
-use super::rule::{
-    HTTP_MODE, LONG_CONNECT, NO_FAILURES, NO_REDISPATCH, PASSIVE, PORT_CLASH, SHORT_TIMEOUT,
-};
+use super::rule::Rule;
 use super::sink::Location;
 use super::{MAX_CONNECT_TIMEOUT_SECONDS, MIN_IDLE_TIMEOUT_SECONDS, Sink};
 use crate::frontend::is_ours;
@@ -132,7 +130,7 @@ fn upstream(
     pool.lint(sink);
     for server in listed.iter().filter(|it| has(it, "max_fails=0")) {
         let what = format!("{} with max_fails=0", server.words[1]);
-        sink.report(NO_FAILURES, server.at, what);
+        sink.report(Rule::FailuresNotCounted, server.at, what);
     }
     // The commercial nginx and some third-party modules have active health checks.
     let has_active_checks = block.find("check").is_some()
@@ -188,7 +186,7 @@ fn check_passive(at: Location, name: &str, has_active_checks: bool, sink: &mut S
     let is_generated = sink.files.get(at.file).is_some_and(|it| is_ours(&it.text));
     if !has_active_checks && !is_generated {
         let what = format!("{name} only detects failures through client connections");
-        sink.report(PASSIVE, at, what);
+        sink.report(Rule::PassiveChecks, at, what);
     }
 }
 
@@ -196,7 +194,7 @@ fn check_passive(at: Location, name: &str, has_active_checks: bool, sink: &mut S
 fn server(part: &Section<'_>, server: &Block, sink: &mut Sink<'_>) {
     if part.is_http {
         return sink.report(
-            HTTP_MODE,
+            Rule::TlsEndsHere,
             server.at,
             "an http server in front of apiservers",
         );
@@ -206,7 +204,7 @@ fn server(part: &Section<'_>, server: &Block, sink: &mut Sink<'_>) {
     if let Some((at, text)) = setting("proxy_timeout").and_then(|it| Some((it.at, it.value()?)))
         && seconds(text, 1.0).is_some_and(|it| it < MIN_IDLE_TIMEOUT_SECONDS)
     {
-        sink.report(SHORT_TIMEOUT, at, format!("proxy_timeout {text}"));
+        sink.report(Rule::WatchesCut, at, format!("proxy_timeout {text}"));
     }
     match setting("proxy_connect_timeout") {
         None => {
@@ -215,18 +213,18 @@ fn server(part: &Section<'_>, server: &Block, sink: &mut Sink<'_>) {
             } else {
                 "there is no proxy_connect_timeout, which means one minute unless the including file has one"
             };
-            sink.report(LONG_CONNECT, server.at, what);
+            sink.report(Rule::ConnectTimeoutLong, server.at, what);
         }
         Some(found) => {
             let text = found.value().unwrap_or_default();
             if seconds(text, 1.0).is_some_and(|it| it > MAX_CONNECT_TIMEOUT_SECONDS) {
                 let what = format!("proxy_connect_timeout {text}");
-                sink.report(LONG_CONNECT, found.at, what);
+                sink.report(Rule::ConnectTimeoutLong, found.at, what);
             }
         }
     }
     if let Some(next) = setting("proxy_next_upstream").filter(|it| it.value() == Some("off")) {
-        sink.report(NO_REDISPATCH, next.at, "proxy_next_upstream off");
+        sink.report(Rule::NoRedispatch, next.at, "proxy_next_upstream off");
     }
     server.named("listen").for_each(|it| listen(it, sink));
 }
@@ -235,7 +233,7 @@ fn listen(listen: &Block, sink: &mut Sink<'_>) {
     let address = listen.value().unwrap_or_default();
     if listen.words.iter().any(|word| word == "ssl") {
         let what = format!("listen {address} ssl in front of apiservers");
-        sink.report(HTTP_MODE, listen.at, what);
+        sink.report(Rule::TlsEndsHere, listen.at, what);
     }
     let wanted = sink.apiserver_port().to_string();
     let host = if address == wanted {
@@ -245,6 +243,6 @@ fn listen(listen: &Block, sink: &mut Sink<'_>) {
     };
     let everywhere = ["", "*", "0.0.0.0", "[::]"];
     if host.is_some_and(|host| everywhere.contains(&host)) {
-        sink.report(PORT_CLASH, listen.at, format!("listen {address}"));
+        sink.report(Rule::PortClash, listen.at, format!("listen {address}"));
     }
 }

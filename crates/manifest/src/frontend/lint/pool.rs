@@ -7,10 +7,7 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 
 use super::Sink;
-use super::rule::{
-    CHECK_ELSEWHERE, CHECK_FAILS, CHECK_MISSING, NONE_IN_USE, NOT_READY_PATH, ONE_SERVER,
-    SAME_ADDRESS, SERVER_MISSING, SERVER_UNKNOWN, SLOW_CHECK, TCP_CHECK, VERIFY_NONE,
-};
+use super::rule::Rule;
 use super::sink::{Location, Setting};
 
 /// A check is slow if it takes longer than this to take a dead server out.
@@ -115,7 +112,7 @@ impl Pool {
             lines += 1;
             if !addresses.insert(&member.address) {
                 let what = format!("{} is {} again", member.label, member.address);
-                sink.report(SAME_ADDRESS, member.at, what);
+                sink.report(Rule::SameAddress, member.at, what);
             }
         }
         // If the cluster has only one apiserver, the file is not at fault.
@@ -123,7 +120,7 @@ impl Pool {
         let what = match (addresses.len() + slots, lines) {
             (0, _) => {
                 let what = format!("{name} has no server that gets connections");
-                return sink.report(NONE_IN_USE, self.at, what);
+                return sink.report(Rule::NoServerInUse, self.at, what);
             }
             (1, 1) if self.members.len() > 1 => format!("{name} has one server in use"),
             (1, 1) => format!("{name} has one server"),
@@ -131,7 +128,7 @@ impl Pool {
             _ => return,
         };
         if !is_alone {
-            sink.report(ONE_SERVER, self.at, what);
+            sink.report(Rule::OneApiserver, self.at, what);
         }
     }
 
@@ -152,7 +149,7 @@ impl Pool {
             listed.insert(address);
             if !sink.apiserver_addresses.contains(&address) {
                 let message = format!("{} is not an apiserver of the cluster file", member.address);
-                sink.report(SERVER_UNKNOWN, member.at, message);
+                sink.report(Rule::ApiserverUnknown, member.at, message);
             }
         }
         if has_names {
@@ -161,7 +158,7 @@ impl Pool {
         for (name, addresses) in &expected.apiservers {
             if !addresses.iter().any(|address| listed.contains(address)) {
                 let message = format!("{} lacks {name}", self.name);
-                sink.report(SERVER_MISSING, self.at, message);
+                sink.report(Rule::ApiserverMissing, self.at, message);
             }
         }
     }
@@ -172,7 +169,7 @@ impl Member {
         let label = &self.label;
         let active = match &self.check {
             Check::None => {
-                return sink.report(CHECK_MISSING, self.at, format!("{label} has no check"));
+                return sink.report(Rule::CheckMissing, self.at, format!("{label} has no check"));
             }
             Check::Unanalysed => return,
             Check::Active(active) => active,
@@ -181,12 +178,12 @@ impl Member {
             && !active.targets_sidecar(port)
         {
             let what = format!("{label} is {}, but port {port} is checked", self.address);
-            sink.report(CHECK_ELSEWHERE, self.at, what);
+            sink.report(Rule::CheckElsewhere, self.at, what);
         }
         self.lint_method(active, sink);
         if active.seconds > MAX_DETECTION_SECONDS {
             let what = format!("{label} is out {:.0} s after it hangs", active.seconds);
-            sink.report(SLOW_CHECK, self.at, what);
+            sink.report(Rule::CheckSlow, self.at, what);
         }
     }
 
@@ -195,27 +192,31 @@ impl Member {
         match &active.method {
             CheckMethod::Connect => {
                 let what = format!("{label} is only checked for accepting connections");
-                sink.report(TCP_CHECK, self.at, what);
+                sink.report(Rule::TcpCheckOnly, self.at, what);
             }
             CheckMethod::Handshake => {
                 let what = format!("{label} is only checked for a TLS handshake");
-                sink.report(TCP_CHECK, self.at, what);
+                sink.report(Rule::TcpCheckOnly, self.at, what);
             }
             CheckMethod::ExpectOnly => {
                 let what = format!("{label} is expected to respond, but no request is sent");
-                sink.report(CHECK_FAILS, self.at, what);
+                sink.report(Rule::CheckNeverPasses, self.at, what);
             }
             CheckMethod::Request { path, tls } => {
                 if !tls && active.port.is_none() {
                     let what = format!("{label} is checked on {} without TLS", path.text);
-                    sink.report(CHECK_FAILS, self.at, what);
+                    sink.report(Rule::CheckNeverPasses, self.at, what);
                 }
                 if !is_ready_path(&path.text) {
                     let what = format!("the check requests {}", path.text);
-                    sink.report(NOT_READY_PATH, path.at, what);
+                    sink.report(Rule::CheckNotReadyz, path.at, what);
                 }
                 if *tls && !active.verifies {
-                    sink.report(VERIFY_NONE, self.at, format!("{label}: verify none"));
+                    sink.report(
+                        Rule::CheckVerifyNone,
+                        self.at,
+                        format!("{label}: verify none"),
+                    );
                 }
             }
         }

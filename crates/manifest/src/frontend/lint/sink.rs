@@ -52,7 +52,7 @@ pub(super) struct Sink<'a> {
     pub(super) expected: Option<&'a Expected>,
     /// All addresses of all apiservers in the cluster file.
     pub(super) apiserver_addresses: HashSet<SocketAddr>,
-    findings: Vec<(Location, &'static Rule, String)>,
+    findings: Vec<(Location, Rule, String)>,
     counts: Vec<FileCounts>,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Sink<'a> {
         }
     }
 
-    pub(super) fn report(&mut self, rule: &'static Rule, at: Location, message: impl Into<String>) {
+    pub(super) fn report(&mut self, rule: Rule, at: Location, message: impl Into<String>) {
         self.findings.push((at, rule, message.into()));
     }
 
@@ -124,7 +124,7 @@ impl<'a> Sink<'a> {
     }
 
     /// Drops the findings of a rule that does not apply.
-    pub(super) fn suppress(&mut self, rule: &'static Rule) {
+    pub(super) fn suppress(&mut self, rule: Rule) {
         self.findings.retain(|(_, found, _)| *found != rule);
     }
 
@@ -136,7 +136,7 @@ impl<'a> Sink<'a> {
     /// reported for every section that inherits it.
     pub(super) fn into_report(mut self) -> LintReport {
         let mut all = std::mem::take(&mut self.findings);
-        all.sort_by(|a, b| (a.0, a.1.id, &a.2).cmp(&(b.0, b.1.id, &b.2)));
+        all.sort_by(|a, b| (a.0, a.1, &a.2).cmp(&(b.0, b.1, &b.2)));
         all.dedup();
         let findings = all
             .into_iter()

@@ -6,98 +6,29 @@ use etcdha_model::request::RepointRequest;
 use etcdha_model::{EtcdUrl, Host, Scheme};
 
 use crate::apiserver::{etcd_of, parse_override};
+use crate::lint::check::{Check, Sink};
 use crate::lint::evidence::DataDirFact;
 use crate::lint::file_set::FileSet;
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::{Workload, is_loopback, serves};
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M080",
-        name: "etcd-servers-missing",
-        severity: Severity::Error,
-        why: "kube-apiserver exits without --etcd-servers",
-        fix: "--etcd-servers=https://127.0.0.1:2379, or every member's client URL",
-        check: Check::Apiserver(servers_missing),
-    },
-    Rule {
-        id: "M081",
-        name: "etcd-servers-http",
-        severity: Severity::Error,
-        why: "Secrets cross the wire in clear text, to an etcd that takes writes from anyone",
-        fix: "https in --etcd-servers, and an etcd that requires certificates",
-        check: Check::Apiserver(servers_http),
-    },
-    Rule {
-        id: "M082",
-        name: "etcd-servers-malformed",
-        severity: Severity::Error,
-        why: "kube-apiserver can't connect to an invalid URL, and exits on a malformed override",
-        fix: "https://ADDRESS:2379,… and GROUP/RESOURCE#https://ADDRESS:2379;…",
-        check: Check::Apiserver(servers_malformed),
-    },
-    Rule {
-        id: "M083",
-        name: "etcd-cafile-missing",
-        severity: Severity::Error,
-        why: "without --etcd-cafile etcd's certificate is checked against the image's public CAs, and \
-              no connection succeeds",
-        fix: "--etcd-cafile=/etc/kubernetes/pki/etcd/ca.crt",
-        check: Check::Apiserver(cafile_missing),
-    },
-    Rule {
-        id: "M084",
-        name: "etcd-client-pair-missing",
-        severity: Severity::Error,
-        why: "etcd requires a client certificate, and kube-apiserver has none",
-        fix: "--etcd-certfile and --etcd-keyfile of apiserver-etcd-client",
-        check: Check::Apiserver(client_pair_missing),
-    },
-    Rule {
-        id: "M085",
-        name: "etcd-client-usage",
-        severity: Severity::Error,
-        why: "etcd refuses a client certificate whose extended key usage lacks client auth",
-        fix: "issue apiserver-etcd-client again with client auth",
-        check: Check::Apiserver(client_usage),
-    },
-    Rule {
-        id: "M086",
-        name: "etcd-client-issuer",
-        severity: Severity::Error,
-        why: "etcd accepts only certificates from its own CA, and kube-apiserver verifies etcd \
-              only with the CA in --etcd-cafile; a wrong CA takes the apiserver down for 20 s and \
-              more",
-        fix: "issue apiserver-etcd-client from etcd's CA, and name that CA in --etcd-cafile",
-        check: Check::CrossFile(client_issuer),
-    },
-    Rule {
-        id: "M087",
-        name: "etcd-servers-unknown",
-        severity: Severity::Error,
-        why: "none of the given members serves clients at this URL",
-        fix: "use the members' advertised client URLs",
-        check: Check::CrossFile(servers_unknown),
-    },
-    Rule {
-        id: "M088",
-        name: "local-member-only",
-        severity: Severity::Info,
-        why: "kubeadm's default for stacked etcd: this apiserver is down whenever its own member \
-              is, even if the cluster is not",
-        fix: "fine behind a load balancer; otherwise: etcdha etcd repoint",
-        check: Check::CrossFile(local_member_only),
-    },
-    Rule {
-        id: "M089",
-        name: "etcd-servers-mixed",
-        severity: Severity::Error,
-        why: "the servers belong to different clusters: reads and writes go to either of them, \
-              which silently corrupts the data",
-        fix: "list members of one cluster",
-        check: Check::CrossFile(servers_mixed),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::EtcdServersMissing, Check::Apiserver(servers_missing)),
+    (Rule::EtcdServersHttp, Check::Apiserver(servers_http)),
+    (
+        Rule::EtcdServersMalformed,
+        Check::Apiserver(servers_malformed),
+    ),
+    (Rule::EtcdCafileMissing, Check::Apiserver(cafile_missing)),
+    (
+        Rule::EtcdClientPairMissing,
+        Check::Apiserver(client_pair_missing),
+    ),
+    (Rule::EtcdClientUsage, Check::Apiserver(client_usage)),
+    (Rule::EtcdClientIssuer, Check::CrossFile(client_issuer)),
+    (Rule::EtcdServersUnknown, Check::CrossFile(servers_unknown)),
+    (Rule::LocalMemberOnly, Check::CrossFile(local_member_only)),
+    (Rule::EtcdServersMixed, Check::CrossFile(servers_mixed)),
 ];
 
 /// The flags of kube-apiserver that name its files for etcd.

@@ -3,93 +3,24 @@
 use etcdha_model::{EtcdUrl, Scheme};
 
 use super::urls::lacks_advertised;
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::check::{Check, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::{Workload, is_loopback};
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M020",
-        name: "peer-client-cert-auth-off",
-        severity: Severity::Error,
-        why: "whoever reaches the peer port can send Raft messages and read snapshots of all data",
-        fix: "--peer-client-cert-auth=true with --peer-trusted-ca-file",
-        check: Check::Etcd(peer_client_cert_auth),
-    },
-    Rule {
-        id: "M021",
-        name: "client-cert-auth-off",
-        severity: Severity::Error,
-        why: "whoever reaches the client port can read and write every Secret",
-        fix: "--client-cert-auth=true with --trusted-ca-file",
-        check: Check::Etcd(client_cert_auth),
-    },
-    Rule {
-        id: "M022",
-        name: "trusted-ca-missing",
-        severity: Severity::Error,
-        why: "with --client-cert-auth but no CA, etcd accepts only client certificates from the \
-              image's public CAs, so your own clients are rejected",
-        fix: "--trusted-ca-file=…/ca.crt",
-        check: Check::Etcd(trusted_ca),
-    },
-    Rule {
-        id: "M023",
-        name: "peer-trusted-ca-missing",
-        severity: Severity::Error,
-        why: "with --peer-client-cert-auth but no CA the members refuse each other",
-        fix: "--peer-trusted-ca-file=…/ca.crt",
-        check: Check::Etcd(peer_trusted_ca),
-    },
-    Rule {
-        id: "M024",
-        name: "client-http",
-        severity: Severity::Error,
-        why: "keys, values and Secrets cross the network in clear text, without authentication",
-        fix: "https in --listen-client-urls and --advertise-client-urls",
-        check: Check::Etcd(client_http),
-    },
-    Rule {
-        id: "M025",
-        name: "peer-http",
-        severity: Severity::Error,
-        why: "members replicate all data in clear text and accept anyone as a peer",
-        fix: "https in --listen-peer-urls and --initial-advertise-peer-urls",
-        check: Check::Etcd(peer_http),
-    },
-    Rule {
-        id: "M026",
-        name: "key-pair-missing",
-        severity: Severity::Error,
-        why: "etcd exits when an https URL has no certificate and key",
-        fix: "--cert-file and --key-file, or --peer-cert-file and --peer-key-file",
-        check: Check::Etcd(key_pair),
-    },
-    Rule {
-        id: "M027",
-        name: "self-signed-tls",
-        severity: Severity::Error,
-        why: "nobody can verify a certificate that etcd generates for itself, so any server could \
-              answer in its place",
-        fix: "use certificates from a CA instead of --auto-tls and --peer-auto-tls",
-        check: Check::Etcd(self_signed),
-    },
-    Rule {
-        id: "M028",
-        name: "metrics-exposed",
-        severity: Severity::Warning,
-        why: "metrics and health over http need no certificate, and reveal keys, load and members",
-        fix: "listen on loopback, or use https",
-        check: Check::Etcd(metrics_exposed),
-    },
-    Rule {
-        id: "M029",
-        name: "san-check-off",
-        severity: Severity::Warning,
-        why: "any certificate from the peer CA is then accepted as a peer, from any address",
-        fix: "remove the flag and issue peer certificates with the right addresses",
-        check: Check::Etcd(san_check_off),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (
+        Rule::PeerClientCertAuthOff,
+        Check::Etcd(peer_client_cert_auth),
+    ),
+    (Rule::ClientCertAuthOff, Check::Etcd(client_cert_auth)),
+    (Rule::TrustedCaMissing, Check::Etcd(trusted_ca)),
+    (Rule::PeerTrustedCaMissing, Check::Etcd(peer_trusted_ca)),
+    (Rule::ClientHttp, Check::Etcd(client_http)),
+    (Rule::PeerHttp, Check::Etcd(peer_http)),
+    (Rule::KeyPairMissing, Check::Etcd(key_pair)),
+    (Rule::SelfSignedTls, Check::Etcd(self_signed)),
+    (Rule::MetricsExposed, Check::Etcd(metrics_exposed)),
+    (Rule::SanCheckOff, Check::Etcd(san_check_off)),
 ];
 
 fn listens_with(workload: &Workload<'_>, flag: &str, scheme: Scheme) -> bool {

@@ -5,97 +5,22 @@ use etcdha_model::{counted, shell_word};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::flags::Program;
+use crate::lint::check::{Check, Sink};
 use crate::lint::evidence::{CertificateFact, PathFact};
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::{Workload, is_unspecified};
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M070",
-        name: "san-lacks-advertised",
-        severity: Severity::Error,
-        why: "clients and members dial the advertised address and refuse a certificate that does not \
-              name it",
-        fix: "issue the certificate again with that address: etcdha certs renew",
-        check: Check::Etcd(san_lacks_advertised),
-    },
-    Rule {
-        id: "M071",
-        name: "san-lacks-listened",
-        severity: Severity::Error,
-        why: "clients that connect to this listen address (the local apiserver uses 127.0.0.1) \
-              reject a certificate without it",
-        fix: "issue the certificate again with that address: etcdha certs renew",
-        check: Check::Etcd(san_lacks_listened),
-    },
-    Rule {
-        id: "M072",
-        name: "san-empty",
-        severity: Severity::Error,
-        why: "a certificate without subject alternative names is refused by every Go client since \
-              1.15, common name or not",
-        fix: "issue the certificate again with names: an empty host in a cfssl file gives none",
-        check: Check::Etcd(san_empty),
-    },
-    Rule {
-        id: "M073",
-        name: "extended-key-usage",
-        severity: Severity::Error,
-        why: "peers are server and client to each other, and etcd's own gateway uses the server \
-              certificate as a client: both certificates need server auth and client auth",
-        fix: "issue the certificate again with both usages",
-        check: Check::Etcd(extended_key_usage),
-    },
-    Rule {
-        id: "M074",
-        name: "certificate-validity",
-        severity: Severity::Error,
-        why: "every TLS handshake with a certificate that is not valid now fails",
-        fix: "etcdha certs renew; and check the host's clock",
-        check: Check::Program(validity),
-    },
-    Rule {
-        id: "M075",
-        name: "certificate-expires",
-        severity: Severity::Warning,
-        why: "when it expires every TLS handshake fails at once",
-        fix: "etcdha certs renew",
-        check: Check::Program(expires),
-    },
-    Rule {
-        id: "M076",
-        name: "certificate-issuer",
-        severity: Severity::Error,
-        why: "the other side trusts only that CA, and rejects the certificate",
-        fix: "issue the certificate from that CA, or add its CA to the trusted file",
-        check: Check::Etcd(issuer),
-    },
-    Rule {
-        id: "M077",
-        name: "key-mismatch",
-        severity: Severity::Error,
-        why: "etcd and kube-apiserver exit when the key is not the certificate's",
-        fix: "install a certificate and key that belong together",
-        check: Check::Program(key_mismatch),
-    },
-    Rule {
-        id: "M078",
-        name: "key-readable",
-        severity: Severity::Warning,
-        why: "anyone who can read the key can act as this member",
-        fix: "chmod 600",
-        check: Check::Program(key_readable),
-    },
-    Rule {
-        id: "M079",
-        name: "not-a-certificate",
-        severity: Severity::Error,
-        why: "etcd and kube-apiserver exit if the file contains no certificate, or a CA file \
-              anything else; and nothing verifies against a file without CA certificates",
-        fix: "put the right file there",
-        check: Check::Program(not_a_certificate),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::SanLacksAdvertised, Check::Etcd(san_lacks_advertised)),
+    (Rule::SanLacksListened, Check::Etcd(san_lacks_listened)),
+    (Rule::SanEmpty, Check::Etcd(san_empty)),
+    (Rule::ExtendedKeyUsage, Check::Etcd(extended_key_usage)),
+    (Rule::CertificateValidity, Check::Program(validity)),
+    (Rule::CertificateExpires, Check::Program(expires)),
+    (Rule::CertificateIssuer, Check::Etcd(issuer)),
+    (Rule::KeyMismatch, Check::Program(key_mismatch)),
+    (Rule::KeyReadable, Check::Program(key_readable)),
+    (Rule::NotACertificate, Check::Program(not_a_certificate)),
 ];
 
 /// A certificate, its key and the CA it is checked against, as flags of a program.

@@ -5,99 +5,25 @@ use std::collections::HashMap;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_model::{EtcdUrl, Host};
 
+use crate::lint::check::{Check, Sink};
 use crate::lint::evidence::DataDirFact;
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::Workload;
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M040",
-        name: "name-not-in-initial-cluster",
-        severity: Severity::Error,
-        why: "at its first start etcd looks itself up in --initial-cluster by --name and exits when it is \
-              not there",
-        fix: "make --name one of the names in --initial-cluster",
-        check: Check::Etcd(name_not_listed),
-    },
-    Rule {
-        id: "M041",
-        name: "member-twice",
-        severity: Severity::Error,
-        why: "etcd reads two entries with the same name as one member with two URLs, so a member \
-              is missing",
-        fix: "give every member its own name",
-        check: Check::Etcd(member_twice),
-    },
-    Rule {
-        id: "M042",
-        name: "peer-url-twice",
-        severity: Severity::Error,
-        why: "two members can't have one peer URL: etcd exits",
-        fix: "give every member its own address",
-        check: Check::Etcd(peer_url_twice),
-    },
-    Rule {
-        id: "M043",
-        name: "peer-url-differs",
-        severity: Severity::Error,
-        why: "at its first start etcd compares the peer URLs it advertises with its entry in \
-              --initial-cluster and exits when they differ",
-        fix: "write the same URL in --initial-advertise-peer-urls and --initial-cluster",
-        check: Check::Etcd(peer_url_differs),
-    },
-    Rule {
-        id: "M044",
-        name: "initial-cluster-malformed",
-        severity: Severity::Error,
-        why: "--initial-cluster is NAME=URL,NAME=URL without spaces in a URL; etcd exits on anything \
-              else",
-        fix: "write every entry as NAME=https://ADDRESS:2380",
-        check: Check::Etcd(malformed),
-    },
-    Rule {
-        id: "M045",
-        name: "cluster-state-value",
-        severity: Severity::Error,
-        why: "--initial-cluster-state is new or existing; etcd exits on anything else",
-        fix: "write new or existing",
-        check: Check::Etcd(state_value),
-    },
-    Rule {
-        id: "M046",
-        name: "existing-alone",
-        severity: Severity::Error,
-        why: "a member that joins an existing cluster asks the other members at its first start; \
-              if none is listed, it exits",
-        fix: "list every member; if this one has lost its data: etcdha member replace",
-        check: Check::Etcd(existing_alone),
-    },
-    Rule {
-        id: "M047",
-        name: "new-with-data",
-        severity: Severity::Info,
-        why: "the data directory holds a member, so etcd ignores the initial cluster and its state",
-        fix: "remove --initial-cluster-state, or write existing",
-        check: Check::Etcd(new_with_data),
-    },
-    Rule {
-        id: "M048",
-        name: "data-of-another-cluster",
-        severity: Severity::Error,
-        why: "etcd continues as the member in its data directory, whatever the flags say, and the \
-              other members reject it",
-        fix: "move the data directory away and let the member join with an empty one",
-        check: Check::Etcd(data_of_another_cluster),
-    },
-    Rule {
-        id: "M049",
-        name: "initial-cluster-missing",
-        severity: Severity::Error,
-        why: "without --name and --initial-cluster, etcd expects itself at http://localhost:2380; \
-              that differs from what it advertises, so it exits at its first start",
-        fix: "--name=NAME; the initial cluster follows from it",
-        check: Check::Etcd(missing),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::NameNotInInitialCluster, Check::Etcd(name_not_listed)),
+    (Rule::MemberTwice, Check::Etcd(member_twice)),
+    (Rule::PeerUrlTwice, Check::Etcd(peer_url_twice)),
+    (Rule::PeerUrlDiffers, Check::Etcd(peer_url_differs)),
+    (Rule::InitialClusterMalformed, Check::Etcd(malformed)),
+    (Rule::ClusterStateValue, Check::Etcd(state_value)),
+    (Rule::ExistingAlone, Check::Etcd(existing_alone)),
+    (Rule::NewWithData, Check::Etcd(new_with_data)),
+    (
+        Rule::DataOfAnotherCluster,
+        Check::Etcd(data_of_another_cluster),
+    ),
+    (Rule::InitialClusterMissing, Check::Etcd(missing)),
 ];
 
 const FLAG: &str = "initial-cluster";

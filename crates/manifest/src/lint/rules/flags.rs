@@ -3,93 +3,21 @@
 use crate::etcd_flags;
 use crate::etcd_values::expected_form;
 use crate::flags::{Form, Program, parse_bool};
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::check::{Check, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::Workload;
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M050",
-        name: "literal-quotes",
-        severity: Severity::Error,
-        why: "no shell removes these quotes: they are part of the value the program gets",
-        fix: "remove the quotes inside the value; YAML's own quotes go around the whole word",
-        check: Check::Program(literal_quotes),
-    },
-    Rule {
-        id: "M051",
-        name: "unknown-flag",
-        severity: Severity::Error,
-        why: "etcd exits with status 2 on a flag it does not know",
-        fix: "correct the spelling, or remove the flag",
-        check: Check::Etcd(unknown_flag),
-    },
-    Rule {
-        id: "M052",
-        name: "flag-not-in-release",
-        severity: Severity::Error,
-        why: "this release of etcd does not know the flag and exits with status 2",
-        fix: "use the flag's name in this release, or another release",
-        check: Check::Etcd(not_in_release),
-    },
-    Rule {
-        id: "M053",
-        name: "deprecated-flag",
-        severity: Severity::Warning,
-        why: "the next minor release does not know this name any more and will not start",
-        fix: "use the new name",
-        check: Check::Etcd(deprecated),
-    },
-    Rule {
-        id: "M054",
-        name: "flag-repeated",
-        severity: Severity::Warning,
-        why: "the last value is used, without a warning; for --etcd-servers, kube-apiserver uses \
-              all values",
-        fix: "give the flag once",
-        check: Check::Program(repeated),
-    },
-    Rule {
-        id: "M055",
-        name: "boolean-with-space",
-        severity: Severity::Error,
-        why: "a boolean flag takes its value only after =; a separate word ends the flags, and \
-              etcd exits",
-        fix: "write --flag=true",
-        check: Check::Etcd(boolean_with_space),
-    },
-    Rule {
-        id: "M056",
-        name: "stray-word",
-        severity: Severity::Error,
-        why: "flags end at the first word that is not a flag, and etcd exits because of it",
-        fix: "remove the word, or join it to its flag with =",
-        check: Check::Etcd(stray_word),
-    },
-    Rule {
-        id: "M057",
-        name: "config-file",
-        severity: Severity::Warning,
-        why: "with --config-file etcd ignores every other flag and variable, so none was checked",
-        fix: "use flags, or check the file",
-        check: Check::Program(config_file),
-    },
-    Rule {
-        id: "M058",
-        name: "flag-and-variable",
-        severity: Severity::Error,
-        why: "etcd exits when an ETCD_ variable is shadowed by the flag of the same name",
-        fix: "remove one of the two",
-        check: Check::Etcd(flag_and_variable),
-    },
-    Rule {
-        id: "M059",
-        name: "bad-value",
-        severity: Severity::Error,
-        why: "etcd exits on a value it can't read",
-        fix: "write a value of the flag's type",
-        check: Check::Etcd(bad_value),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::LiteralQuotes, Check::Program(literal_quotes)),
+    (Rule::UnknownFlag, Check::Etcd(unknown_flag)),
+    (Rule::FlagNotInRelease, Check::Etcd(not_in_release)),
+    (Rule::DeprecatedFlag, Check::Etcd(deprecated)),
+    (Rule::FlagRepeated, Check::Program(repeated)),
+    (Rule::BooleanWithSpace, Check::Etcd(boolean_with_space)),
+    (Rule::StrayWord, Check::Etcd(stray_word)),
+    (Rule::ConfigFile, Check::Program(config_file)),
+    (Rule::FlagAndVariable, Check::Etcd(flag_and_variable)),
+    (Rule::BadValue, Check::Etcd(bad_value)),
 ];
 
 /// True for the flags that these rules cover: all of etcd's, and kube-apiserver's `etcd-*` flags.

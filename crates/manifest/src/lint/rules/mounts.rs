@@ -6,90 +6,28 @@ use super::APISERVER_FILES;
 use crate::Position;
 use crate::etcd_flags::{self, Kind};
 use crate::flags::Program;
+use crate::lint::check::{Check, Sink};
 use crate::lint::evidence::PathFact;
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::Workload;
 use crate::pod::{PathInPod, VolumeMount, VolumeSource};
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M011",
-        name: "mount-without-volume",
-        severity: Severity::Error,
-        why: "the kubelet refuses a pod with a volumeMount that names no volume",
-        fix: "add the volume, or correct the name",
-        check: Check::Program(mount_without_volume),
-    },
-    Rule {
-        id: "M012",
-        name: "cert-outside-mounts",
-        severity: Severity::Error,
-        why: "a path that no volumeMount covers is read from the image, which does not contain the \
-              file",
-        fix: "mount its directory, or move the file into a mounted one",
-        check: Check::Program(cert_outside_mounts),
-    },
-    Rule {
-        id: "M013",
-        name: "mount-elsewhere",
-        severity: Severity::Warning,
-        why: "the flag's path is a different file on the host than in the pod, so tools that read \
-              the manifest on the host (kubeadm, or etcdctl by hand) use the wrong file or find \
-              none",
-        fix: "mount the directory at its own path",
-        check: Check::Program(mount_elsewhere),
-    },
-    Rule {
-        id: "M014",
-        name: "file-missing",
-        severity: Severity::Error,
-        why: "etcd and kube-apiserver exit if a certificate or key is missing; DirectoryOrCreate \
-              only creates an empty directory",
-        fix: "create the file, or correct the flag or the mount",
-        check: Check::Program(file_missing),
-    },
-    Rule {
-        id: "M015",
-        name: "not-a-file",
-        severity: Severity::Error,
-        why: "there is a directory in place of the file, often because a mount created it",
-        fix: "remove the directory and put the file there",
-        check: Check::Program(not_a_file),
-    },
-    Rule {
-        id: "M016",
-        name: "data-dir-outside-mounts",
-        severity: Severity::Error,
-        why: "data in the container's own file system is lost with the container: the member \
-              returns empty, which looks like a failed disk to the cluster, or worse",
-        fix: "mount the data directory from the host",
-        check: Check::Etcd(data_dir_outside_mounts),
-    },
-    Rule {
-        id: "M017",
-        name: "host-path-type",
-        severity: Severity::Error,
-        why: "the kubelet checks the type before it starts the pod, and an unknown one is refused",
-        fix: "use DirectoryOrCreate for data, Directory or DirectoryOrCreate for certificates",
-        check: Check::Program(host_path_type),
-    },
-    Rule {
-        id: "M018",
-        name: "data-dir-read-only",
-        severity: Severity::Error,
-        why: "etcd can't write its data and exits",
-        fix: "remove readOnly from the mount of the data directory",
-        check: Check::Etcd(data_dir_read_only),
-    },
-    Rule {
-        id: "M019",
-        name: "mount-path-twice",
-        severity: Severity::Error,
-        why: "the kubelet refuses a container with two mounts at one path",
-        fix: "remove one of them",
-        check: Check::Program(mount_path_twice),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (
+        Rule::MountWithoutVolume,
+        Check::Program(mount_without_volume),
+    ),
+    (Rule::CertOutsideMounts, Check::Program(cert_outside_mounts)),
+    (Rule::MountElsewhere, Check::Program(mount_elsewhere)),
+    (Rule::FileMissing, Check::Program(file_missing)),
+    (Rule::NotAFile, Check::Program(not_a_file)),
+    (
+        Rule::DataDirOutsideMounts,
+        Check::Etcd(data_dir_outside_mounts),
+    ),
+    (Rule::HostPathType, Check::Program(host_path_type)),
+    (Rule::DataDirReadOnly, Check::Etcd(data_dir_read_only)),
+    (Rule::MountPathTwice, Check::Program(mount_path_twice)),
 ];
 
 /// The flags of a workload that name a file it reads.

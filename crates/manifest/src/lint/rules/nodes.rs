@@ -4,99 +4,30 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use etcdha_model::{EtcdUrl, counted};
 
+use crate::lint::check::{Check, Sink};
 use crate::lint::evidence::{DataDirFact, MemberIdentity};
 use crate::lint::file_set::{FileSet, other_files};
-use crate::lint::report::{Missing, Severity};
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::report::Missing;
+use crate::lint::rule::Rule;
 use crate::lint::subject::Workload;
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M090",
-        name: "initial-cluster-disagrees",
-        severity: Severity::Error,
-        why: "members that start with different initial clusters form different clusters, or refuse \
-              each other",
-        fix: "list the same members at the same URLs everywhere; a joining member lists all of them",
-        check: Check::CrossFile(initial_cluster_disagrees),
-    },
-    Rule {
-        id: "M091",
-        name: "name-on-two-nodes",
-        severity: Severity::Error,
-        why: "two members of one name take each other's entry in --initial-cluster",
-        fix: "give every member its own name",
-        check: Check::CrossFile(name_on_two_nodes),
-    },
-    Rule {
-        id: "M092",
-        name: "url-on-two-nodes",
-        severity: Severity::Error,
-        why: "two members advertise one address, so clients and peers reach the wrong one",
-        fix: "advertise each host's own address",
-        check: Check::CrossFile(url_on_two_nodes),
-    },
-    Rule {
-        id: "M093",
-        name: "token-differs",
-        severity: Severity::Error,
-        why: "the token determines the cluster id: members that start a new cluster with different \
-              tokens form different clusters",
-        fix: "use one --initial-cluster-token",
-        check: Check::CrossFile(token_differs),
-    },
-    Rule {
-        id: "M094",
-        name: "ca-differs",
-        severity: Severity::Error,
-        why: "members that trust different CAs refuse each other's certificates",
-        fix: "install the same CA file on every host",
-        check: Check::CrossFile(ca_differs),
-    },
-    Rule {
-        id: "M095",
-        name: "releases-apart",
-        severity: Severity::Error,
-        why: "etcd supports members at most one minor release apart; a newer one refuses to join",
-        fix: "upgrade one minor release at a time",
-        check: Check::CrossFile(releases_apart),
-    },
-    Rule {
-        id: "M096",
-        name: "data-of-two-clusters",
-        severity: Severity::Error,
-        why: "the data directories belong to different clusters, so the members refuse each other \
-              whatever the flags say",
-        fix: "move the wrong one away and let that member join with an empty directory",
-        check: Check::CrossFile(data_of_two_clusters),
-    },
-    Rule {
-        id: "M097",
-        name: "even-members",
-        severity: Severity::Warning,
-        why: "an even number of members tolerates no more failures than one member fewer, and \
-              there is one more that can fail",
-        fix: "use one, three or five members",
-        check: Check::CrossFile(even_members),
-    },
-    Rule {
-        id: "M098",
-        name: "new-on-join",
-        severity: Severity::Error,
-        why: "with state new, a member that should join a running cluster starts a new one \
-              instead, and the other members reject it",
-        fix: "--initial-cluster-state=existing",
-        check: Check::CrossFile(new_on_join),
-    },
-    Rule {
-        id: "M099",
-        name: "data-copied",
-        severity: Severity::Error,
-        why: "two hosts have a copy of the same member's data: both would act as that member, and \
-              its vote would count twice",
-        fix: "remove the copy, and let that host join as a member of its own",
-        check: Check::CrossFile(data_copied),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (
+        Rule::InitialClusterDisagrees,
+        Check::CrossFile(initial_cluster_disagrees),
+    ),
+    (Rule::NameOnTwoNodes, Check::CrossFile(name_on_two_nodes)),
+    (Rule::UrlOnTwoNodes, Check::CrossFile(url_on_two_nodes)),
+    (Rule::TokenDiffers, Check::CrossFile(token_differs)),
+    (Rule::CaDiffers, Check::CrossFile(ca_differs)),
+    (Rule::ReleasesApart, Check::CrossFile(releases_apart)),
+    (
+        Rule::DataOfTwoClusters,
+        Check::CrossFile(data_of_two_clusters),
+    ),
+    (Rule::EvenMembers, Check::CrossFile(even_members)),
+    (Rule::NewOnJoin, Check::CrossFile(new_on_join)),
+    (Rule::DataCopied, Check::CrossFile(data_copied)),
 ];
 
 const CLUSTER: &str = "initial-cluster";

@@ -9,72 +9,25 @@ use crate::apiserver::etcd_of;
 use crate::etcd_flags;
 use crate::etcd_pod::ADVERTISE_ANNOTATION;
 use crate::flags::Program;
+use crate::lint::check::{Check, Sink};
 use crate::lint::file_set::FileSet;
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::{Workload, is_loopback, is_unspecified};
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M100",
-        name: "advertise-missing",
-        severity: Severity::Error,
-        why: "etcd exits if --listen-client-urls is set without --advertise-client-urls",
-        fix: "--advertise-client-urls=https://ADDRESS:2379",
-        check: Check::Etcd(advertise_missing),
-    },
-    Rule {
-        id: "M101",
-        name: "single-member-out-of-reach",
-        severity: Severity::Warning,
-        why: "a single member works with loopback addresses, but no second one can join it",
-        fix: "listen on this host's address and advertise it, before the cluster grows",
-        check: Check::Etcd(out_of_reach),
-    },
-    Rule {
-        id: "M102",
-        name: "client-certificates-implied",
-        severity: Severity::Info,
-        why: "a trusted CA alone already makes etcd require client certificates, but people and \
-              security scanners can't see that from the flags",
-        fix: "--client-cert-auth=true and --peer-client-cert-auth=true",
-        check: Check::Etcd(certificates_implied),
-    },
-    Rule {
-        id: "M103",
-        name: "release-out-of-support",
-        severity: Severity::Warning,
-        why: "releases before 3.4 get no fixes, not even for lost data, and their flags can't be checked",
-        fix: "upgrade one minor release at a time",
-        check: Check::Etcd(out_of_support),
-    },
-    Rule {
-        id: "M104",
-        name: "loopback-not-listened",
-        severity: Severity::Warning,
-        why: "kubeadm points the apiserver beside etcd at 127.0.0.1: after its next upgrade or join that \
-              apiserver finds no etcd",
-        fix: "add https://127.0.0.1:2379 to --listen-client-urls",
-        check: Check::CrossFile(loopback_not_listened),
-    },
-    Rule {
-        id: "M105",
-        name: "key-unreadable",
-        severity: Severity::Error,
-        why: "etcd and kube-apiserver exit if they can't read the key, and accept no passphrase \
-              for it",
-        fix: "install a key without a passphrase, with mode 0600",
-        check: Check::Program(key_unreadable),
-    },
-    Rule {
-        id: "M106",
-        name: "flag-in-both-spellings",
-        severity: Severity::Error,
-        why: "etcd 3.6 exits on an experimental flag beside its new name or its feature gate, even \
-              with equal values",
-        fix: "remove the experimental flag, also from etcd.local.extraArgs in kubeadm-config",
-        check: Check::Etcd(both_spellings),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::AdvertiseMissing, Check::Etcd(advertise_missing)),
+    (Rule::SingleMemberOutOfReach, Check::Etcd(out_of_reach)),
+    (
+        Rule::ClientCertificatesImplied,
+        Check::Etcd(certificates_implied),
+    ),
+    (Rule::ReleaseOutOfSupport, Check::Etcd(out_of_support)),
+    (
+        Rule::LoopbackNotListened,
+        Check::CrossFile(loopback_not_listened),
+    ),
+    (Rule::KeyUnreadable, Check::Program(key_unreadable)),
+    (Rule::FlagInBothSpellings, Check::Etcd(both_spellings)),
 ];
 
 const CLIENT: &str = "advertise-client-urls";

@@ -5,108 +5,23 @@ use std::collections::HashSet;
 use etcdha_model::shell_word;
 
 use crate::flags::Program;
+use crate::lint::check::{Check, Sink};
 use crate::lint::evidence::Sibling;
 use crate::lint::file_set::{FileSet, other_files};
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::{LintFile, Workload};
 
-/// The rule for a file that is not a pod.
-pub(in crate::lint) const UNREADABLE: Rule = Rule {
-    id: "M000",
-    name: "not-a-pod",
-    severity: Severity::Error,
-    why: "the kubelet skips a file that is not a Pod, and only logs it",
-    fix: "make it one Pod in YAML or JSON",
-    check: Check::Parse,
-};
-
-pub(super) const RULES: &[Rule] = &[
-    UNREADABLE,
-    Rule {
-        id: "M001",
-        name: "neither-etcd-nor-apiserver",
-        severity: Severity::Info,
-        why: "the rules cover only etcd and kube-apiserver, so nothing in this file was checked",
-        fix: "pass the manifests of etcd and kube-apiserver",
-        check: Check::File(neither),
-    },
-    Rule {
-        id: "M002",
-        name: "hidden-file",
-        severity: Severity::Error,
-        why: "the kubelet ignores files whose name starts with a dot, so the pod never runs",
-        fix: "rename the file",
-        check: Check::File(hidden),
-    },
-    Rule {
-        id: "M003",
-        name: "two-files-one-pod",
-        severity: Severity::Error,
-        why: "the kubelet reads every file in the manifest directory, whatever its extension: a \
-              backup there is a second pod with the same name, and either of them may run",
-        fix: "move the backup out of the manifest directory",
-        check: Check::CrossFile(two_files_one_pod),
-    },
-    Rule {
-        id: "M004",
-        name: "writable-by-others",
-        severity: Severity::Error,
-        why: "anyone who can write this file can run anything as root on this host",
-        fix: "chmod 600",
-        check: Check::File(writable),
-    },
-    Rule {
-        id: "M005",
-        name: "readable-by-others",
-        severity: Severity::Info,
-        why: "kubeadm writes manifests with mode 0600, and security benchmarks require it",
-        fix: "chmod 600",
-        check: Check::File(readable),
-    },
-    Rule {
-        id: "M006",
-        name: "namespace",
-        severity: Severity::Warning,
-        why: "kubeadm and monitoring look for control plane pods in kube-system",
-        fix: "namespace: kube-system",
-        check: Check::Program(namespace),
-    },
-    Rule {
-        id: "M007",
-        name: "host-network-off",
-        severity: Severity::Error,
-        why: "a static pod of the control plane starts before there is a pod network, and its \
-              addresses are the host's",
-        fix: "hostNetwork: true",
-        check: Check::Program(host_network),
-    },
-    Rule {
-        id: "M008",
-        name: "priority-class",
-        severity: Severity::Warning,
-        why: "without the node's highest priority the kubelet may evict the pod when memory or disk \
-              run short",
-        fix: "priorityClassName: system-node-critical",
-        check: Check::Program(priority_class),
-    },
-    Rule {
-        id: "M009",
-        name: "image-tag",
-        severity: Severity::Warning,
-        why: "the registry decides which release starts, and the flags can't be checked against it",
-        fix: "name the release in the image's tag",
-        check: Check::Program(image_tag),
-    },
-    Rule {
-        id: "M010",
-        name: "flags-in-shell",
-        severity: Severity::Warning,
-        why: "the flags are inside a script: they can't be checked, and signals do not reach the \
-              program unless the script ends in exec",
-        fix: "make the program the command and its flags the args",
-        check: Check::Program(in_shell),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::NeitherEtcdNorApiserver, Check::File(neither)),
+    (Rule::HiddenFile, Check::File(hidden)),
+    (Rule::TwoFilesOnePod, Check::CrossFile(two_files_one_pod)),
+    (Rule::WritableByOthers, Check::File(writable)),
+    (Rule::ReadableByOthers, Check::File(readable)),
+    (Rule::Namespace, Check::Program(namespace)),
+    (Rule::HostNetworkOff, Check::Program(host_network)),
+    (Rule::PriorityClass, Check::Program(priority_class)),
+    (Rule::ImageTag, Check::Program(image_tag)),
+    (Rule::FlagsInShell, Check::Program(in_shell)),
 ];
 
 fn neither(file: &LintFile, sink: &mut Sink) {

@@ -3,64 +3,24 @@
 use etcdha_model::EtcdVersion;
 
 use crate::etcd_health;
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::check::{Check, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::Workload;
 use crate::pod::{HttpGet, Probe, ProbeAction};
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M060",
-        name: "liveness-on-quota",
-        severity: Severity::Warning,
-        why: "/health fails while the NOSPACE alarm is on; restarting etcd does not free any \
-              space, and interrupts whoever compacts and defragments it",
-        fix: "/livez, or /health?exclude=NOSPACE&serializable=true on older releases",
-        check: Check::Etcd(liveness_on_quota),
-    },
-    Rule {
-        id: "M061",
-        name: "liveness-needs-leader",
-        severity: Severity::Warning,
-        why: "/health without serializable=true fails while there is no leader: when one member is \
-              lost the kubelet restarts the others too, with growing back-off",
-        fix: "/livez, or /health?exclude=NOSPACE&serializable=true on older releases",
-        check: Check::Etcd(liveness_needs_leader),
-    },
-    Rule {
-        id: "M062",
-        name: "liveness-readyz",
-        severity: Severity::Error,
-        why: "/readyz fails on a learner, without a leader and with a CORRUPT alarm: as a liveness \
-              probe it kills the member in exactly those cases",
-        fix: "/livez for liveness, /readyz for readiness",
-        check: Check::Etcd(liveness_readyz),
-    },
-    Rule {
-        id: "M063",
-        name: "startup-kills-learner",
-        severity: Severity::Warning,
-        why: "a joining member is a learner until it has caught up; a startup probe that fails on \
-              learners restarts it if that takes too long",
-        fix: "/livez as startup probe of a joining member, or a failureThreshold that covers a day",
-        check: Check::Etcd(startup_kills_learner),
-    },
-    Rule {
-        id: "M064",
-        name: "probe-path-unknown",
-        severity: Severity::Error,
-        why: "this release answers 404 there, so the probe always fails and the kubelet kills etcd",
-        fix: "/health?exclude=NOSPACE&serializable=true",
-        check: Check::Etcd(path_unknown),
-    },
-    Rule {
-        id: "M065",
-        name: "liveness-missing",
-        severity: Severity::Warning,
-        why: "nobody restarts an etcd that hangs",
-        fix: "a liveness probe on /livez at the metrics port",
-        check: Check::Etcd(liveness_missing),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::LivenessOnQuota, Check::Etcd(liveness_on_quota)),
+    (
+        Rule::LivenessNeedsLeader,
+        Check::Etcd(liveness_needs_leader),
+    ),
+    (Rule::LivenessReadyz, Check::Etcd(liveness_readyz)),
+    (
+        Rule::StartupKillsLearner,
+        Check::Etcd(startup_kills_learner),
+    ),
+    (Rule::ProbePathUnknown, Check::Etcd(path_unknown)),
+    (Rule::LivenessMissing, Check::Etcd(liveness_missing)),
 ];
 
 fn http(probe: Option<&Probe>) -> Option<(&HttpGet, &str, &str)> {

@@ -1,46 +1,14 @@
 //! M066–M069: flags that put the data at risk.
 
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::check::{Check, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::Workload;
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M066",
-        name: "quota-default",
-        severity: Severity::Warning,
-        why: "etcd's default quota is 2 GiB; when it is used up every write is refused until someone \
-              compacts, defragments and disarms the alarm",
-        fix: "--quota-backend-bytes=8589934592",
-        check: Check::Etcd(quota_default),
-    },
-    Rule {
-        id: "M067",
-        name: "quota-too-large",
-        severity: Severity::Warning,
-        why: "etcd is designed for databases up to 8 GiB: with larger ones, starts, snapshots and \
-              joins take minutes and need as much memory",
-        fix: "at most 8589934592",
-        check: Check::Etcd(quota_too_large),
-    },
-    Rule {
-        id: "M068",
-        name: "force-new-cluster",
-        severity: Severity::Error,
-        why: "each start removes all other members from the cluster: the flag is for a single \
-              start after a disaster, but a static pod restarts",
-        fix: "remove the flag",
-        check: Check::Etcd(force_new_cluster),
-    },
-    Rule {
-        id: "M069",
-        name: "no-fsync",
-        severity: Severity::Error,
-        why: "acknowledged writes are lost when the host loses power, and the member votes as if they \
-              were not",
-        fix: "remove the flag",
-        check: Check::Etcd(no_fsync),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::QuotaDefault, Check::Etcd(quota_default)),
+    (Rule::QuotaTooLarge, Check::Etcd(quota_too_large)),
+    (Rule::ForceNewCluster, Check::Etcd(force_new_cluster)),
+    (Rule::NoFsync, Check::Etcd(no_fsync)),
 ];
 
 const QUOTA: &str = "quota-backend-bytes";

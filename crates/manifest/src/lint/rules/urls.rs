@@ -4,97 +4,28 @@ use etcdha_model::{EtcdUrl, Host, Scheme};
 
 use crate::Position;
 use crate::etcd_pod::ADVERTISE_ANNOTATION;
-use crate::lint::report::Severity;
-use crate::lint::rule::{Check, Rule, Sink};
+use crate::lint::check::{Check, Sink};
+use crate::lint::rule::Rule;
 use crate::lint::subject::{Workload, is_loopback, is_unspecified, serves};
 use crate::pod::{Probe, ProbeAction};
 
-pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: "M030",
-        name: "bad-url",
-        severity: Severity::Error,
-        why: "etcd takes scheme://host:port and exits on anything else, a trailing slash included",
-        fix: "write https://ADDRESS:PORT, IPv6 as https://[ADDRESS]:PORT",
-        check: Check::Etcd(bad_url),
-    },
-    Rule {
-        id: "M031",
-        name: "listen-on-name",
-        severity: Severity::Error,
-        why: "etcd listens on addresses only and exits on a DNS name other than localhost",
-        fix: "use the address of this host",
-        check: Check::Etcd(listen_on_name),
-    },
-    Rule {
-        id: "M032",
-        name: "listen-loopback-only",
-        severity: Severity::Error,
-        why: "the member advertises an address on which nothing listens, so no other host reaches it",
-        fix: "listen on the advertised address as well",
-        check: Check::Etcd(listen_loopback_only),
-    },
-    Rule {
-        id: "M033",
-        name: "advertise-unreachable",
-        severity: Severity::Error,
-        why: "other members and clients connect to the advertised address; 0.0.0.0 and localhost \
-              lead them to themselves",
-        fix: "advertise the address under which others reach this host",
-        check: Check::Etcd(advertise_unreachable),
-    },
-    Rule {
-        id: "M034",
-        name: "probe-address",
-        severity: Severity::Error,
-        why: "the probe connects to an address on which etcd does not listen, so the kubelet keeps \
-              restarting a healthy etcd",
-        fix: "listen on the probe's address (normally loopback), or change the probe's host",
-        check: Check::Etcd(probe_address),
-    },
-    Rule {
-        id: "M035",
-        name: "probe-port",
-        severity: Severity::Error,
-        why: "nothing listens on the probe's port, so the kubelet keeps restarting a healthy etcd",
-        fix: "probe the port of --listen-metrics-urls",
-        check: Check::Etcd(probe_port),
-    },
-    Rule {
-        id: "M036",
-        name: "probe-scheme",
-        severity: Severity::Error,
-        why: "the port uses another protocol than the probe, or requires a client certificate, \
-              which the kubelet does not have",
-        fix: "probe http on --listen-metrics-urls",
-        check: Check::Etcd(probe_scheme),
-    },
-    Rule {
-        id: "M037",
-        name: "advertise-not-listened",
-        severity: Severity::Warning,
-        why: "no listen URL matches the advertised address and port, which works only behind \
-              address translation",
-        fix: "listen on the advertised address and port",
-        check: Check::Etcd(advertise_not_listened),
-    },
-    Rule {
-        id: "M038",
-        name: "port-twice",
-        severity: Severity::Error,
-        why: "two listeners can't have one address and port: etcd exits",
-        fix: "give clients, peers and metrics a port each (2379, 2380, 2381)",
-        check: Check::Etcd(port_twice),
-    },
-    Rule {
-        id: "M039",
-        name: "advertise-annotation",
-        severity: Severity::Warning,
-        why: "kubeadm finds members by this annotation: if it is missing or wrong, join, upgrade \
-              and reset miss this member or contact another one",
-        fix: "set it to the value of --advertise-client-urls",
-        check: Check::Etcd(advertise_annotation),
-    },
+pub(super) const CHECKS: &[(Rule, Check)] = &[
+    (Rule::BadUrl, Check::Etcd(bad_url)),
+    (Rule::ListenOnName, Check::Etcd(listen_on_name)),
+    (Rule::ListenLoopbackOnly, Check::Etcd(listen_loopback_only)),
+    (
+        Rule::AdvertiseUnreachable,
+        Check::Etcd(advertise_unreachable),
+    ),
+    (Rule::ProbeAddress, Check::Etcd(probe_address)),
+    (Rule::ProbePort, Check::Etcd(probe_port)),
+    (Rule::ProbeScheme, Check::Etcd(probe_scheme)),
+    (
+        Rule::AdvertiseNotListened,
+        Check::Etcd(advertise_not_listened),
+    ),
+    (Rule::PortTwice, Check::Etcd(port_twice)),
+    (Rule::AdvertiseAnnotation, Check::Etcd(advertise_annotation)),
 ];
 
 const LISTEN: [&str; 4] = [

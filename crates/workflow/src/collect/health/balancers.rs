@@ -48,7 +48,7 @@ pub(super) fn lint_balancers(spec: &Cluster) -> Result<Vec<LintViolation>, FileE
     let findings = lint(&files, Some(&Expected::of(spec))).findings.into_iter();
     let violations = findings.map(|it| {
         LintViolation::new(
-            it.rule.id,
+            it.rule.id(),
             &it.location.file,
             it.location.line,
             it.message,

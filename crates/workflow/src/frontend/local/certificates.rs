@@ -16,6 +16,7 @@ use etcdha_planner::frontend_files::HOSTS;
 use tokio::task::JoinSet;
 
 use super::check::Finding;
+use super::rule::Rule;
 
 /// The first label of names that every apiserver certificate has, but that resolve to the
 /// in-cluster service.
@@ -78,7 +79,7 @@ fn coverage_findings<'s>(
         .chain(names.iter().cloned())
         .collect();
     let findings = bad.into_iter().map(|(address, _)| Finding {
-        rule: "vip-not-in-certificate",
+        rule: Rule::VipNotInCertificate,
         severity: if good.is_empty() { Severity::Warning } else { Severity::Error }, location: (),
         message: format!(
             "the certificate of {address} does not cover {}: clients that ask {key} for it refuse this apiserver{}",

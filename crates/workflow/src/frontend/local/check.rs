@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 
 use super::certificates::check_certificates;
 use super::drains::{ServerOverrides, servers};
+use super::rule::Rule;
 use super::setup::{FrontendError, Reachability, probe_servers, probe_vips};
 use super::status::read_status;
 use super::trust::trust;
@@ -30,8 +31,8 @@ pub struct Check {
     pub findings: Vec<Finding>,
 }
 
-/// A problem of this node's front end. Its rule is a stable id.
-pub(crate) type Finding = etcdha_model::Finding<&'static str, ()>;
+/// A problem of this node's front end.
+pub(crate) type Finding = etcdha_model::Finding<Rule, ()>;
 
 /// The controller's view of a front end.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +62,7 @@ pub async fn check(
     let mut findings: Vec<_> = warnings.iter().map(declaration_finding).collect();
     findings.extend(controller_findings(frontend, expected, view));
     findings.extend(status.missing.first().map(|first| Finding {
-        rule: "kernel-differs",
+        rule: Rule::KernelDiffers,
         severity: Severity::Error,
         location: (),
         message: format!(
@@ -71,7 +72,7 @@ pub async fn check(
         fix: FrontEndRequest::Once.to_string(),
     }));
     findings.extend(status.vip_conflicts.iter().map(|why| Finding {
-        rule: "vip-is-an-address",
+        rule: Rule::VipIsAnAddress,
         severity: Severity::Error,
         location: (),
         message: why.clone(),
@@ -81,7 +82,7 @@ pub async fn check(
     let unreported = reached.iter().filter(|(it, _)| !view.bad.contains_key(it));
     findings.extend(unreported.filter_map(|(address, answer)| {
         Some(Finding {
-            rule: "server-unreachable",
+            rule: Rule::ServerUnreachable,
             severity: Severity::Error,
             location: (),
             message: format!("server {address}: {}", connect_error(answer)?),
@@ -101,7 +102,7 @@ pub async fn check(
     }
     if status.others > 0 && status.plane == PlaneChoice::Ipvs {
         findings.push(Finding {
-            rule: "ipvs-shared",
+            rule: Rule::IpvsShared,
             severity: Severity::Warning, location: (),
             message: format!(
                 "the same table holds {} of others",
@@ -137,7 +138,7 @@ async fn probe_paths(
         Err(error) => error,
     };
     let unreported = Finding {
-        rule: "not-asked",
+        rule: Rule::NotAsked,
         severity: Severity::Warning,
         location: (),
         message: format!("apiservers were connected to, but not asked for their health: {error}"),
@@ -146,7 +147,7 @@ async fn probe_paths(
     let vips = probe_vips(frontend, timeout).await;
     let silent = vips.iter().filter_map(|(address, answer)| {
         Some(Finding {
-            rule: "vip-unreachable",
+            rule: Rule::VipUnreachable,
             severity: Severity::Error,
             location: (),
             message: format!("virtual address {address}: {}", connect_error(answer)?),
@@ -205,21 +206,21 @@ fn health_finding(
     answer: Result<u16, RequestError>,
 ) -> Option<Finding> {
     let path = &frontend.probe.path;
-    let (id, message) = match answer {
+    let (rule, message) = match answer {
         Ok(status) if frontend.probe.is_healthy(status) => return None,
         Ok(status) => (
-            "server-unready",
+            Rule::ServerUnready,
             format!("server {address} answers {status} to {path}"),
         ),
         Err(failure) => (
-            "server-silent",
+            Rule::ServerSilent,
             format!(
                 "server {address} accepts connections but gives no answer to {path}: {failure}"
             ),
         ),
     };
     Some(Finding {
-        rule: id,
+        rule,
         severity: Severity::Error,
         location: (),
         message,
@@ -245,7 +246,7 @@ fn forwarding(
         }
     };
     let dropped = chain.map(|chain| Finding {
-        rule: "forwarding-dropped",
+        rule: Rule::ForwardingDropped,
         severity: Severity::Warning, location: (),
         message: format!(
             "serveRemote: the chain {chain} drops what this node forwards, unless a rule of it lets others through to the virtual address"
@@ -259,7 +260,7 @@ fn forwarding(
     let unseen = vips.iter().filter(|vip| legacy(vip.is_ipv4())).map(|vip| {
         let program = format!("{}-legacy", program(vip));
         Finding {
-            rule: "forwarding-unseen",
+            rule: Rule::ForwardingUnseen,
             severity: Severity::Warning, location: (),
             message: format!(
                 "serveRemote: {program} filters on this node, and nobody else can read its rules: with the policy DROP in its chain \
@@ -288,9 +289,9 @@ fn controller_findings(
     let bad = view.bad.iter().filter(|(it, _)| known.contains(it));
     let bad = bad.map(|(address, (state, why))| Finding {
         rule: if state == "dead" {
-            "server-dead"
+            Rule::ServerDead
         } else {
-            "server-unready"
+            Rule::ServerUnready
         },
         severity: Severity::Error,
         location: (),
@@ -299,7 +300,7 @@ fn controller_findings(
     });
     let drained = expected.drains.servers().filter(|it| known.contains(it));
     let drained = drained.map(|address| Finding {
-        rule: "server-drained",
+        rule: Rule::ServerDrained,
         severity: Severity::Warning,
         location: (),
         message: format!("server {address} is drained by hand"),
@@ -309,7 +310,7 @@ fn controller_findings(
         ),
     });
     let open = view.failed_open.iter().map(|(service, fallback)| Finding {
-        rule: "failed-open",
+        rule: Rule::FailedOpen,
         severity: Severity::Error,
         location: (),
         message: match fallback {
@@ -319,14 +320,14 @@ fn controller_findings(
         fix: "check the apiservers and the network between".to_owned(),
     });
     let kernel = view.kernel_error.iter().map(|why| Finding {
-        rule: "kernel-differs",
+        rule: Rule::KernelDiffers,
         severity: Severity::Error,
         location: (),
         message: format!("the controller can't bring the kernel in sync: {why}"),
         fix: format!("{} shows details", FrontEndRequest::Once),
     });
     let absent = view.absent.iter().map(|why| Finding {
-        rule: "care-silent",
+        rule: Rule::CareSilent,
         severity: Severity::Error,
         location: (),
         message: why.clone(),
@@ -338,7 +339,7 @@ fn controller_findings(
 
 fn declaration_finding(diagnostic: &Diagnostic) -> Finding {
     Finding {
-        rule: "declaration",
+        rule: Rule::Declaration,
         severity: Severity::Warning,
         location: (),
         message: diagnostic.to_string(),

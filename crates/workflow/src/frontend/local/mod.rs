@@ -10,6 +10,7 @@ mod follow;
 mod from_kernel;
 mod health_request;
 mod installed;
+mod rule;
 mod setup;
 mod status;
 mod trust;
@@ -27,6 +28,7 @@ pub use follow::{FollowError, follow_masters};
 pub use from_kernel::from_kernel;
 pub use health_request::get_status;
 pub use installed::controller_installed;
+pub use rule::Rule;
 pub(crate) use setup::plan_removals;
 pub use setup::{
     FrontendError, KernelChange, Reachability, apply, plan_change, plan_drains, probe_servers,

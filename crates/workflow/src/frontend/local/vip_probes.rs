@@ -12,6 +12,7 @@ use etcdha_model::{Frontend, ServiceKey, Severity};
 use tokio::task::JoinSet;
 
 use super::check::Finding;
+use super::rule::Rule;
 
 /// Requests per server of a virtual address; more than one, because other clients take turns too.
 const REQUESTS_PER_SERVER: usize = 2;
@@ -55,7 +56,7 @@ pub(super) fn findings(
         let (blamed, finding) = match (result.failure_cause(&known, &own_ready), &result.response) {
             (Some(blame), _) => {
                 let text = format!("virtual address {key}: {}", blame.text);
-                (blame.server, error("vip-unreachable", text, &remedy()))
+                (blame.server, error(Rule::VipUnreachable, text, &remedy()))
             }
             // A server that gives a bad response gets its own finding.
             (None, Ok(_)) => continue,
@@ -63,7 +64,7 @@ pub(super) fn findings(
                 let finding = match failure.kind {
                     RequestErrorKind::Tls => tls_finding(frontend, *key, &failure.text),
                     RequestErrorKind::Unresponsive | RequestErrorKind::Broken => error(
-                        "vip-silent",
+                        Rule::VipSilent,
                         format!(
                             "virtual address {key} gives no answer to {}: {failure}",
                             frontend.probe.path
@@ -71,7 +72,7 @@ pub(super) fn findings(
                         "check the apiservers",
                     ),
                     _ => error(
-                        "vip-unreachable",
+                        Rule::VipUnreachable,
                         format!("virtual address {key}: {failure}"),
                         &format!("{} shows what the kernel holds", FrontEndRequest::Status),
                     ),
@@ -91,9 +92,9 @@ fn remedy() -> String {
     )
 }
 
-fn error(id: &'static str, message: String, fix: &str) -> Finding {
+fn error(rule: Rule, message: String, fix: &str) -> Finding {
     Finding {
-        rule: id,
+        rule,
         severity: Severity::Error,
         location: (),
         message,
@@ -111,10 +112,10 @@ fn tls_finding(frontend: &Frontend, key: ServiceKey, why: &str) -> Finding {
         );
         let fix =
             "check the apiserver, and whether its certificate covers the name that clients use";
-        return error("vip-silent", message, fix);
+        return error(Rule::VipSilent, message, fix);
     }
     Finding {
-        rule: "vip-not-certified",
+        rule: Rule::VipNotCertified,
         severity: Severity::Warning, location: (),
         message: format!("apiservers behind {key} have no valid certificate for that address: {why}"),
         fix: "clients that use the address itself need it in the apiservers' certificates; for those that use a name, set \

@@ -7,7 +7,9 @@ use etcdha_host::parallel_map;
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::programs::LintViolation;
 use etcdha_manifest::flags::Program;
-use etcdha_manifest::lint::{Finding, LintFile, LintReport, lint, lint_service, required_evidence};
+use etcdha_manifest::lint::{
+    Finding, LintFile, LintReport, Rule, lint, lint_service, required_evidence,
+};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{MemberSpec, Role};
 use jiff::Timestamp;
@@ -17,7 +19,7 @@ use crate::Cluster;
 use crate::hosts::etcd_service::{self, FoundEtcdService};
 
 /// These rules would take a member whose manifest was not read for one that does not exist.
-const NEED_ALL_MEMBERS: [&str; 2] = ["M087", "M097"];
+const NEED_ALL_MEMBERS: [Rule; 2] = [Rule::EtcdServersUnknown, Rule::EvenMembers];
 
 /// The name of a file is `NODE:PATH`, so that the directories of two hosts differ.
 pub(crate) fn lint_hosts(
@@ -49,7 +51,7 @@ pub(crate) fn lint_hosts(
         .filter(|it| Program::Etcd.container(&it.pod).is_some());
     let is_whole = are_all_reached && pods_of_etcd.count() == spec.etcd_members().count();
     findings.extend(lint(&files).findings);
-    findings.retain(|finding| is_whole || !NEED_ALL_MEMBERS.contains(&finding.rule.id));
+    findings.retain(|finding| is_whole || !NEED_ALL_MEMBERS.contains(&finding.rule));
     Ok(findings.into_iter().map(violation).collect())
 }
 
@@ -90,7 +92,7 @@ fn read(spec: &Cluster, member: &MemberSpec) -> Result<(Vec<LintFile>, Vec<Findi
 
 fn violation(finding: Finding) -> LintViolation {
     LintViolation::new(
-        finding.rule.id,
+        finding.rule.id(),
         &finding.location.file,
         finding.location.line,
         finding.message,

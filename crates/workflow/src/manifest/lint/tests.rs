@@ -27,9 +27,9 @@ fn rules(paths: &[&Path], host_files: HostFiles) -> (Vec<&'static str>, Vec<&'st
     let mut found: Vec<_> = report
         .findings
         .iter()
-        .map(|finding| finding.rule.id)
+        .map(|finding| finding.rule.id())
         .collect();
-    let mut unchecked: Vec<_> = report.unchecked.iter().map(|rule| rule.rule).collect();
+    let mut unchecked: Vec<_> = report.unchecked.iter().map(|it| it.rule.id()).collect();
     found.dedup();
     unchecked.dedup();
     (found, unchecked)

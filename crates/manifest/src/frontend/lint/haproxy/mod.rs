@@ -11,10 +11,7 @@ use self::server::Server;
 use super::lexer::seconds;
 use super::pool::{Member, Pool};
 use super::proxies::Proxies;
-use super::rule::{
-    HTTP_MODE, LONG_CONNECT, NEVER_RESOLVED, NO_REDISPATCH, PORT_CLASH, SESSIONS_KEPT,
-    SHORT_TIMEOUT, STATS_OPEN,
-};
+use super::rule::Rule;
 use super::sink::Setting;
 use super::{MAX_CONNECT_TIMEOUT_SECONDS, MIN_IDLE_TIMEOUT_SECONDS, Sink};
 
@@ -50,7 +47,7 @@ fn check_config(config: &Config, proxies: &mut Proxies, sink: &mut Sink<'_>) {
     let frontends_by_backend = frontends_by_backend(config);
     if let Some(at) = config.open_socket {
         sink.report(
-            STATS_OPEN,
+            Rule::StatsOpen,
             at,
             "haproxy's command socket is open to everybody",
         );
@@ -144,18 +141,22 @@ fn server(server: &Server, sink: &mut Sink<'_>) {
     let name = &server.name;
     if server.is_never_resolved() {
         let what = format!("server {name} has init-addr none, but no resolvers");
-        sink.report(NEVER_RESOLVED, server.at, what);
+        sink.report(Rule::NameNeverResolved, server.at, what);
     }
     if server.params.is_checked() && !server.params.ends_sessions {
         let what = format!("server {name} keeps its connections when it is marked down");
-        sink.report(SESSIONS_KEPT, server.at, what);
+        sink.report(Rule::SessionsKept, server.at, what);
     }
 }
 
 fn mode(section: &Section, sink: &mut Sink<'_>) {
     let mode = section.settings.mode.as_ref();
     if let Some(mode) = mode.filter(|_| section.is_http()) {
-        sink.report(HTTP_MODE, mode.at, "mode http in front of apiservers");
+        sink.report(
+            Rule::TlsEndsHere,
+            mode.at,
+            "mode http in front of apiservers",
+        );
     }
 }
 
@@ -175,17 +176,25 @@ fn timeout(section: &Section, side: &str, behind: &Settings, sink: &mut Sink<'_>
     };
     // Zero means no limit.
     if seconds(text, UNIT).is_some_and(|it| it > 0.0 && it < MIN_IDLE_TIMEOUT_SECONDS) {
-        sink.report(SHORT_TIMEOUT, *at, format!("timeout {side} {text}"));
+        sink.report(Rule::WatchesCut, *at, format!("timeout {side} {text}"));
     }
 }
 
 fn connect(section: &Section, sink: &mut Sink<'_>) {
     match &section.settings.connect {
-        None => sink.report(LONG_CONNECT, section.at, "there is no timeout connect"),
+        None => sink.report(
+            Rule::ConnectTimeoutLong,
+            section.at,
+            "there is no timeout connect",
+        ),
         Some(Setting { at, text }) => {
             let is_long = |it| it == 0.0 || it > MAX_CONNECT_TIMEOUT_SECONDS;
             if seconds(text, UNIT).is_some_and(is_long) {
-                sink.report(LONG_CONNECT, *at, format!("timeout connect {text}"));
+                sink.report(
+                    Rule::ConnectTimeoutLong,
+                    *at,
+                    format!("timeout connect {text}"),
+                );
             }
         }
     }
@@ -195,15 +204,15 @@ fn connect(section: &Section, sink: &mut Sink<'_>) {
 fn retries(section: &Section, sink: &mut Sink<'_>) {
     match section.settings.redispatch {
         Some((_, true)) => {}
-        Some((at, false)) => sink.report(NO_REDISPATCH, at, "no option redispatch"),
+        Some((at, false)) => sink.report(Rule::NoRedispatch, at, "no option redispatch"),
         None => {
             let what = "there is no option redispatch";
-            sink.report(NO_REDISPATCH, section.at, what);
+            sink.report(Rule::NoRedispatch, section.at, what);
         }
     }
     let retries = section.settings.retries.as_ref();
     if let Some(retries) = retries.filter(|it| it.text == "0") {
-        sink.report(NO_REDISPATCH, retries.at, "retries 0");
+        sink.report(Rule::NoRedispatch, retries.at, "retries 0");
     }
 }
 
@@ -216,12 +225,12 @@ fn front(front: &Section, behind: &Section, port: u16, sink: &mut Sink<'_>) {
     for bind in &front.binds {
         if bind.tls && !front.is_http() {
             let what = format!("bind {} ssl in front of apiservers", bind.address);
-            sink.report(HTTP_MODE, bind.at, what);
+            sink.report(Rule::TlsEndsHere, bind.at, what);
         }
         let host = bind.address.strip_suffix(&format!(":{port}"));
         let everywhere = ["*", "", "[::]", "::", "0.0.0.0", "ipv4@", "ipv6@", "ipv4@*"];
         if host.is_some_and(|host| everywhere.contains(&host)) {
-            sink.report(PORT_CLASH, bind.at, format!("bind {}", bind.address));
+            sink.report(Rule::PortClash, bind.at, format!("bind {}", bind.address));
         }
     }
 }
@@ -234,6 +243,6 @@ fn check_statistics(section: &Section, sink: &mut Sink<'_>) {
     };
     let is_local = section.binds.iter().all(|bind| is_local(&bind.address));
     if !settings.has_stats_auth && !is_local {
-        sink.report(STATS_OPEN, at, "the statistics are open to everybody");
+        sink.report(Rule::StatsOpen, at, "the statistics are open to everybody");
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
 
 use super::super::Sink;
-use super::super::rule::{NOT_HEARD, ROUTER_ID, ROUTER_ID_SHARED, SAME_PRIORITY};
+use super::super::rule::Rule;
 use super::instance::Instance;
 
 /// The instances of several hosts that have an address in common, each group once.
@@ -40,12 +40,16 @@ pub(super) fn compare(instances: &[Instance], sink: &mut Sink<'_>) {
             };
             if later.host != first.host && later.router_id_text() != first.router_id_text() {
                 let (a, b) = (later.router_id_text(), first.router_id_text());
-                report(ROUTER_ID, first, &format!("virtual_router_id {a} and {b}"));
+                report(
+                    Rule::RouterIdsDiffer,
+                    first,
+                    &format!("virtual_router_id {a} and {b}"),
+                );
                 continue;
             }
             if later.host != first.host {
                 for what in differences(later, first) {
-                    report(NOT_HEARD, first, &what);
+                    report(Rule::AnnouncementsDropped, first, &what);
                 }
             }
             let Some(priority) = later.priority else {
@@ -53,7 +57,7 @@ pub(super) fn compare(instances: &[Instance], sink: &mut Sink<'_>) {
             };
             match priorities.insert(priority, *later) {
                 Some(other) if other.host != later.host => {
-                    report(SAME_PRIORITY, other, &format!("priority {priority}"));
+                    report(Rule::SamePriority, other, &format!("priority {priority}"));
                 }
                 _ => {}
             }
@@ -103,7 +107,7 @@ fn check_peers(address: &str, group: &[&Instance], sink: &mut Sink<'_>) {
         if let Some((source, other)) = sources.iter().find(is_missing) {
             let (name, other) = (&instance.name, &other.host_name);
             let what = format!("{name} and {other} share {address}: unicast_peer lacks {source}");
-            sink.report(NOT_HEARD, instance.at, what);
+            sink.report(Rule::AnnouncementsDropped, instance.at, what);
         }
     }
 }
@@ -123,7 +127,7 @@ fn check_shared_ids(instances: &[Instance], sink: &mut Sink<'_>) {
             let what = format!(
                 "{name} and {other} have virtual_router_id {number}, but different addresses"
             );
-            sink.report(ROUTER_ID_SHARED, instance.at, what);
+            sink.report(Rule::RouterIdShared, instance.at, what);
         }
     }
 }

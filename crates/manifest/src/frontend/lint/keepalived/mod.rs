@@ -15,9 +15,7 @@ use self::tracked::Definitions;
 use super::blocks::{Block, parse_keepalived};
 use super::include::Fragments;
 use super::proxies::Proxies;
-use super::rule::{
-    DEAF, NO_TRACKING, PREEMPTS, ROUTER_ID_INVALID, SCRIPT_SECURITY, UNGUARDED, WRONG_CHECK,
-};
+use super::rule::Rule;
 use super::sink::Location;
 use super::{Sink, check_script};
 
@@ -116,7 +114,7 @@ impl AllHosts {
         let own = &self.instances[first..];
         for instance in own.iter().filter(|it| !tracking.contains(&it.at)) {
             let what = format!("{} tracks nothing", instance.name);
-            sink.report(NO_TRACKING, instance.at, what);
+            sink.report(Rule::NothingTracked, instance.at, what);
         }
         check_duplicate_ids(own, sink);
         let lists = ["virtual_ipaddress", "virtual_ipaddress_excluded"];
@@ -141,7 +139,7 @@ impl AllHosts {
         let scripts: Vec<_> = root.named("vrrp_script").collect();
         if let Some(first) = scripts.first().filter(|_| !globals.secures_scripts) {
             let what = "vrrp_script without enable_script_security";
-            sink.report(SCRIPT_SECURITY, first.at, what);
+            sink.report(Rule::ScriptSecurityOff, first.at, what);
         }
         for script in scripts.iter().filter_map(|it| it.find("script")) {
             let text = script.rest();
@@ -155,7 +153,7 @@ impl AllHosts {
         for process in root.named("vrrp_track_process") {
             if let Some(process) = process.find("process") {
                 let what = format!("it only checks that a process exists: {}", process.rest());
-                sink.report(WRONG_CHECK, process.at, what);
+                sink.report(Rule::WrongCheck, process.at, what);
             }
         }
     }
@@ -194,30 +192,34 @@ fn check_instance(instance: &Instance, sink: &mut Sink<'_>) {
     let name = &instance.name;
     sink.count_instance(instance.at);
     if let Some(at) = instance.begins_as_master {
-        sink.report(PREEMPTS, at, format!("{name} begins as MASTER"));
+        sink.report(Rule::Preempts, at, format!("{name} begins as MASTER"));
     } else if instance.preempts {
-        sink.report(PREEMPTS, instance.at, format!("{name} has no nopreempt"));
+        sink.report(
+            Rule::Preempts,
+            instance.at,
+            format!("{name} has no nopreempt"),
+        );
     }
     let is_only_proxy = sink.expected.is_some_and(|it| it.is_one_proxy);
     if instance.peers.is_empty() && instance.password.is_none() && !is_only_proxy {
         let what = format!("{name} has neither unicast_peer nor an effective password");
-        sink.report(UNGUARDED, instance.at, what);
+        sink.report(Rule::VrrpUnguarded, instance.at, what);
     }
     if let Some(at) = instance.drops_packets {
         let held = instance.addresses.iter().next().map_or("", String::as_str);
         let what = format!("{name} drops what is sent to {held}");
-        sink.report(DEAF, at, what);
+        sink.report(Rule::AddressDropsPackets, at, what);
     }
     match &instance.router_id {
         None => {
             let what = format!("{name} has no virtual_router_id");
-            sink.report(ROUTER_ID_INVALID, instance.at, what);
+            sink.report(Rule::RouterIdInvalid, instance.at, what);
         }
         Some(setting)
             if setting.text.parse::<i64>().is_ok() && instance.valid_router_id().is_none() =>
         {
             let what = format!("{name} has virtual_router_id {}", setting.text);
-            sink.report(ROUTER_ID_INVALID, setting.at, what);
+            sink.report(Rule::RouterIdInvalid, setting.at, what);
         }
         Some(_) => {}
     }
@@ -240,7 +242,7 @@ fn check_duplicate_ids(instances: &[Instance], sink: &mut Sink<'_>) {
         if !is_unicast || !instance.peers.is_disjoint(&other.peers) {
             let (name, other) = (&instance.name, &other.name);
             let what = format!("{other} and {name} both have virtual_router_id {number}");
-            sink.report(ROUTER_ID_INVALID, instance.at, what);
+            sink.report(Rule::RouterIdInvalid, instance.at, what);
         }
     }
 }

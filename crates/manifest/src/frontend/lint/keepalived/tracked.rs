@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use super::super::Sink;
 use super::super::blocks::Block;
-use super::super::rule::NO_TRACKING;
+use super::super::rule::Rule;
 use super::instance::{Instance, Weight};
 
 /// The tracking lists of an instance or a group, and the blocks that define their entries.
@@ -67,7 +67,7 @@ impl<'b> Definitions<'b> {
                         entry.name(),
                         kinds[0]
                     );
-                    sink.report(NO_TRACKING, entry.at, what);
+                    sink.report(Rule::NothingTracked, entry.at, what);
                     // Avoid a second finding for the same problem.
                     has_tracking = true;
                     continue;
@@ -98,7 +98,7 @@ fn report_ignored_weight(instance: &Instance, weight: &Weight, sink: &mut Sink<'
         "{} ignores {name}, which has weight {by}, {why}",
         instance.name
     );
-    sink.report(NO_TRACKING, weight.at, what);
+    sink.report(Rule::NothingTracked, weight.at, what);
 }
 
 /// The weight of the list entry, or else that of the definition; `None` if it is zero.

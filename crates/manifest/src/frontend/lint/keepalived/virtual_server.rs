@@ -3,7 +3,7 @@
 use super::super::Sink;
 use super::super::blocks::Block;
 use super::super::pool::{ActiveCheck, Check, CheckMethod, Member, Pool, is_ready_path};
-use super::super::rule::INHIBIT;
+use super::super::rule::Rule;
 use super::super::sink::Setting;
 
 /// Checks a `virtual_server` block, if it leads to apiservers.
@@ -24,7 +24,7 @@ pub(super) fn check(block: &Block, sink: &mut Sink<'_>) {
     }
     pool.lint(sink);
     for line in block.all("inhibit_on_failure") {
-        sink.report(INHIBIT, line.at, &pool.name);
+        sink.report(Rule::InhibitOnFailure, line.at, &pool.name);
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use super::super::Sink;
-use super::super::rule::{WEIGHT, WEIGHT_TOO_LOW};
+use super::super::rule::Rule;
 use super::super::sink::Location;
 use super::cross_host::groups;
 use super::instance::{Instance, Weight};
@@ -25,7 +25,7 @@ pub(super) fn check(instances: &[Instance], sink: &mut Sink<'_>) {
                 };
                 let name = &instance.name;
                 let what = format!("{name} keeps {address} when {} fails: {what}", weight.name);
-                sink.report(WEIGHT_TOO_LOW, weight.at, what);
+                sink.report(Rule::WeightTooLow, weight.at, what);
                 stuck.insert(key(instance, weight));
             }
         }
@@ -40,7 +40,7 @@ pub(super) fn check(instances: &[Instance], sink: &mut Sink<'_>) {
                     },
                 ) = (&instance.name, weight);
                 let what = format!("{check} changes the priority of {name} by {by}");
-                sink.report(WEIGHT, weight.at, what);
+                sink.report(Rule::CheckByWeight, weight.at, what);
             }
         }
     }

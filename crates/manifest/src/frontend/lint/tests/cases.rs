@@ -107,7 +107,7 @@ fn a_router_id_shared_by_two_clusters_is_an_info() {
     ]);
     let findings = lint(&files, None).findings;
     assert_eq!(findings.len(), 1);
-    assert_eq!(findings[0].rule.id, "F043");
+    assert_eq!(findings[0].rule.id(), "F043");
 }
 
 #[test]
@@ -288,9 +288,9 @@ fn a_weight_is_evaluated_against_all_priorities() {
         let files = [keepalived(101, "", a), keepalived(100, "", b)];
         let findings = lint(&files, None).findings;
         let errors = findings.iter();
-        let errors = errors.filter(|it| it.rule.severity == Severity::Error);
+        let errors = errors.filter(|it| it.rule.severity() == Severity::Error);
         errors
-            .map(|it| (it.location.file.clone(), it.rule.id))
+            .map(|it| (it.location.file.clone(), it.rule.id()))
             .collect::<Vec<_>>()
     };
     let (one, both) = ("101.conf".to_owned(), "100.conf".to_owned());
@@ -334,10 +334,12 @@ fn settings_of_an_including_file_hold_in_the_included_one() {
         file("lb1/stream.d/timeouts", "proxy_timeout 20s;\n"),
     ];
     let findings = lint(&files, None).findings;
-    let bad = findings.iter().find(|it| it.rule.severity > Severity::Info);
+    let bad = findings
+        .iter()
+        .find(|it| it.rule.severity() > Severity::Info);
     let bad = bad.unwrap();
     assert_eq!(
-        (&*bad.location.file, bad.rule.id),
+        (&*bad.location.file, bad.rule.id()),
         ("lb1/stream.d/timeouts", "F014")
     );
     assert_eq!(violated_rules(&files[1..2], None), ["F015"]);

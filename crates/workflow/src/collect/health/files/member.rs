@@ -115,7 +115,7 @@ impl Listing<'_> {
             let has_error = |found: Vec<etcdha_manifest::lint::Finding>| {
                 // These two are about a member without TLS, which works.
                 let mut errors = found.iter().filter(|it| it.severity == Severity::Error);
-                errors.any(|it| !["M020", "M021", "M024", "M025"].contains(&it.rule.id))
+                errors.any(|it| !["M020", "M021", "M024", "M025"].contains(&it.rule.id()))
             };
             !found.is_configured() || lint_service(&found.etcd).map_or(true, has_error)
         };
