@@ -98,6 +98,7 @@ fn no_advice_spells_a_command() {
         "src/cli/suggestions.rs",
         "crates/manifest/src/frontend/lint/rule.rs",
         "crates/manifest/src/lint/rule.rs",
+        "crates/model/src/refusal_id/explanations/",
         "crates/planner/src/examine/doctor/metrics.rs",
         "crates/planner/src/findings/id.rs",
     ];
@@ -114,7 +115,7 @@ fn no_advice_spells_a_command() {
     let mut found = Vec::new();
     for (file, code) in product_code() {
         let code = comment_or_heading.replace_all(&code, "");
-        if !pages.contains(&file.as_str()) {
+        if !pages.iter().any(|page| file.starts_with(page)) {
             found.extend(
                 command
                     .find_iter(&code)

@@ -112,14 +112,8 @@ fn document_section(page: &mut String, root: &Value, path: &str, schema: &Value)
 }
 
 #[test]
-fn every_refusal_is_explained_once_and_no_other_is() {
-    let rows = include_str!("../../docs/reference/refusals.md").lines();
-    let mut explained: Vec<_> = rows
-        .filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` |")?.0))
-        .collect();
-    explained.sort_unstable();
-    let ids: Vec<_> = RefusalId::ALL.iter().map(|id| id.as_str()).collect();
-    assert_eq!(explained, ids);
+fn the_refusals_are_documented() {
+    check_document("docs/reference/refusals.md", &RefusalId::document());
 }
 
 #[test]

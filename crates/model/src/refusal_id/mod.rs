@@ -1,6 +1,8 @@
-//! The ids of all refusals. `docs/reference/refusals.md` explains each of them.
+//! The ids of all refusals. Each needs a row in `explanations/`.
 //!
 //! Scripts match on these ids, so an id that has been released is never renamed or removed.
+
+mod explanations;
 
 use std::fmt;
 
