@@ -55,13 +55,13 @@ fn errors_in_a_hand_written_manifest_are_reported() {
     insta::assert_snapshot!(sandbox.run("lint etcd2.yaml --no-host-files").all(), @r#"
     exit 5
     --- stdout
-    etcd2.yaml:19  error    M021 client-cert-auth-off
+    etcd2.yaml:19  error  M021 client-cert-auth-off
         anyone who reaches 10.1.1.202:2379 can read and write every Secret
         fix: add --client-cert-auth=true
     etcd2.yaml:19  warning  M066 quota-default
         no quota is set: writes stop when the database reaches 2 GiB
         fix: add --quota-backend-bytes=8589934592
-    etcd2.yaml:36  error    M012 cert-outside-mounts
+    etcd2.yaml:36  error  M012 cert-outside-mounts
         --cert-file=/etc/etcd/certs/server.pem is in no volumeMount of this container
         fix: mount /etc/etcd/certs, or use a path under /etc/etcd/pki
     2 errors, 1 warning in 1 file
@@ -125,7 +125,7 @@ fn an_invalid_pod_is_a_finding_and_a_missing_file_an_error() {
     insta::assert_snapshot!(sandbox.run("lint etcd.yaml").all(), @r#"
     exit 5
     --- stdout
-    etcd.yaml:1  error    M000 not-a-pod
+    etcd.yaml:1  error  M000 not-a-pod
         no apiVersion; expected apiVersion: v1
         fix: make it one Pod in YAML or JSON
     1 error, 0 warnings in 1 file
@@ -202,7 +202,7 @@ fn rendered_manifests_pass_and_foreign_ones_do_not() {
     insta::assert_snapshot!(both.all(), @r#"
     exit 5
     --- stdout
-    m2/etc/kubernetes/manifests/etcd.yaml:34  error    M094 ca-differs
+    m2/etc/kubernetes/manifests/etcd.yaml:34  error  M094 ca-differs
         --trusted-ca-file holds a different CA than in m1/etc/kubernetes/manifests/etcd.yaml
         fix: install the same CA file on every host
     1 error, 0 warnings in 2 files
@@ -215,13 +215,13 @@ fn rendered_manifests_pass_and_foreign_ones_do_not() {
     insta::assert_snapshot!(run.all(), @r#"
     exit 5
     --- stdout
-    m1/etc/kubernetes/manifests/etcd.yaml.bak:9  error    M003 two-files-one-pod
+    m1/etc/kubernetes/manifests/etcd.yaml.bak:9  error  M003 two-files-one-pod
         m1/etc/kubernetes/manifests/etcd.yaml is pod "etcd" as well: the kubelet runs one of the two
         fix: move all but one out of the manifest directory
-    m1/etc/kubernetes/manifests/etcd.yaml.bak:16  error    M070 san-lacks-advertised
+    m1/etc/kubernetes/manifests/etcd.yaml.bak:16  error  M070 san-lacks-advertised
         the certificate names m1 localhost 127.0.0.1 10.0.0.11, not 10.0.0.12 that --advertise-client-urls advertises
         fix: issue it again with 10.0.0.12: etcdha certs renew
-    m1/etc/kubernetes/manifests/etcd.yaml.bak:28  error    M070 san-lacks-advertised
+    m1/etc/kubernetes/manifests/etcd.yaml.bak:28  error  M070 san-lacks-advertised
         the certificate names m1 localhost 127.0.0.1 10.0.0.11, not 10.0.0.12 that --initial-advertise-peer-urls advertises
         fix: issue it again with 10.0.0.12: etcdha certs renew
     3 errors, 0 warnings in 2 files

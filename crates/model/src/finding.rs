@@ -29,6 +29,11 @@ pub enum Severity {
 }
 
 impl Severity {
+    /// Counts the findings that have this severity.
+    pub fn count_in<R, L>(self, findings: &[Finding<R, L>]) -> usize {
+        findings.iter().filter(|it| it.severity == self).count()
+    }
+
     /// Returns the lower-case name.
     pub fn as_str(self) -> &'static str {
         match self {

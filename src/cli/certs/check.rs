@@ -6,7 +6,7 @@ use clap::Args;
 use etcdha_host::HostPath;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
-use etcdha_pki::check::{Finding, Rule, Severity, WARN_DAYS};
+use etcdha_pki::check::{Finding, Location, Rule, Severity, WARN_DAYS};
 use etcdha_workflow::certs::check::{
     CheckError, CheckOptions, CheckReport, CheckedTree, check_cluster, check_directory,
     check_member,
@@ -21,7 +21,7 @@ use crate::cli::cluster_source::{ThisHost, connect_host, load_optional, load_or_
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Style, sanitize};
+use crate::cli::output::{Output, Page, Report, Style, errors_and_warnings, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
@@ -98,7 +98,7 @@ impl Report for CheckDocument {
 
     fn page(&self, page: &mut Page) {
         for found in &self.0.findings {
-            print_finding(page, found);
+            page.finding(found, Some(&place(&found.location)), None);
         }
         page.line(summary(&self.0));
         if !self.0.not_compared.is_empty() {
@@ -141,26 +141,12 @@ fn finding(found: &Finding) -> v1::CertificateFinding {
     }
 }
 
-fn print_finding(page: &mut Page, found: &Finding) {
-    let path = found.location.path.display();
-    let location = match found.location.line {
+fn place(location: &Location) -> String {
+    let path = location.path.display();
+    match location.line {
         Some(line) => format!("{path}:{line}"),
         None => path.to_string(),
-    };
-    let style = Style::from(found.severity);
-    let severity = style.paint(found.severity.as_str());
-    let location = Style::Strong.paint(&location);
-    page.line(format!(
-        "{location}  {severity}  {} {}",
-        found.rule.id(),
-        found.rule.name()
-    ));
-    page.line(format!("    {}", sanitize(&found.message)));
-    page.line(format!(
-        "    {} {}",
-        Style::Good.paint("fix:"),
-        sanitize(&found.fix)
-    ));
+    }
 }
 
 /// Returns `2 errors, 1 warning in 12 files` or, if nothing is wrong, what expires first.
@@ -177,9 +163,8 @@ fn summary(report: &CheckReport) -> String {
         count => format!(" of {count} nodes"),
     };
     if !report.findings.is_empty() {
-        let errors = counted(report.count(Severity::Error), "error");
-        let warnings = counted(report.count(Severity::Warning), "warning");
-        return format!("{errors}, {warnings} in {files}{nodes}");
+        let counts = errors_and_warnings(&report.findings);
+        return format!("{counts} in {files}{nodes}");
     }
     let certificates: usize = report.trees.iter().map(|tree| tree.certificates).sum();
     let certificates = counted(certificates, "certificate");

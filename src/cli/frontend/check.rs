@@ -1,7 +1,5 @@
 //! `etcdha frontend check`.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use etcdha_model::Severity;
 use etcdha_model::counted;
@@ -16,7 +14,7 @@ use crate::cli::args::TimeoutArgs;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
+use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
@@ -65,30 +63,10 @@ impl Report for CheckReport {
     }
 
     fn page(&self, page: &mut Page) {
-        let mut table = Table::new(["SEVERITY", "ID", "FOUND"]);
-        for finding in &self.0.findings {
-            let severity = finding.severity.as_str();
-            let painted = Style::from(finding.severity).paint(severity);
-            table.row([painted, finding.rule.to_string(), finding.message.clone()]);
+        for found in &self.0.findings {
+            page.finding(found, None, None);
         }
-        page.table(&table);
-        // Several findings may have the same fix.
-        let mut printed = BTreeSet::new();
-        for finding in self.0.findings.iter().filter(|it| !it.fix.is_empty()) {
-            if printed.insert((finding.rule, &finding.fix)) {
-                page.hint(format!(
-                    "fix: {} ({})",
-                    sanitize(&finding.fix),
-                    finding.rule
-                ));
-            }
-        }
-        let errors = self
-            .0
-            .findings
-            .iter()
-            .filter(|it| it.severity == Severity::Error)
-            .count();
+        let errors = Severity::Error.count_in(&self.0.findings);
         page.line(format!(
             "{}; {} tried.",
             counted(errors, "error"),

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 
 use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Page, Style, sanitize};
+use crate::cli::output::{Page, Style, errors_and_warnings};
 
 #[derive(Args, Debug)]
 pub(super) struct Options {
@@ -57,7 +57,10 @@ impl LintDocument {
 impl LintDocument {
     pub(super) fn page(&self, page: &mut Page) {
         for (found, files) in collapse_repeated(&self.0.findings) {
-            print_finding(page, found, files);
+            let place = format!("{}:{}", found.location.file, found.location.line);
+            let more = (files > 1)
+                .then(|| format!("and the same in {}", counted(files - 1, "more place")));
+            page.finding(found, Some(&place), more.as_deref());
         }
         page.line(summary(&self.0));
         for missing in [Missing::HostFiles, Missing::Release] {
@@ -117,27 +120,6 @@ fn collapse_repeated(findings: &[Finding]) -> Vec<(&Finding, usize)> {
     collapsed
 }
 
-fn print_finding(page: &mut Page, found: &Finding, files: usize) {
-    let style = Style::from(found.severity);
-    let location = Style::Strong.paint(&format!("{}:{}", found.location.file, found.location.line));
-    let severity = style.paint(&format!("{:<7}", found.severity));
-    page.line(format!(
-        "{location}  {severity}  {} {}",
-        found.rule.id(),
-        found.rule.name()
-    ));
-    page.line(format!("    {}", sanitize(&found.message)));
-    if files > 1 {
-        let more = counted(files - 1, "more place");
-        page.line(format!("    and the same in {more}"));
-    }
-    page.line(format!(
-        "    {} {}",
-        Style::Good.paint("fix:"),
-        sanitize(&found.fix)
-    ));
-}
-
 /// `2 errors, 1 warning in 1 file`.
 fn summary(report: &LintReport) -> String {
     let files = counted(report.files, "file");
@@ -146,11 +128,7 @@ fn summary(report: &LintReport) -> String {
     if errors + warnings == 0 {
         return format!("{} in {files}", Style::Good.paint("Nothing is wrong"));
     }
-    format!(
-        "{}, {} in {files}",
-        counted(errors, "error"),
-        counted(warnings, "warning")
-    )
+    format!("{} in {files}", errors_and_warnings(&report.findings))
 }
 
 /// Describes which rules were skipped, and how to enable them.

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use etcdha_manifest::frontend::lint::{Finding, LintReport, Severity};
+use etcdha_manifest::frontend::lint::{LintReport, Severity};
 use etcdha_model::counted;
 use etcdha_workflow::frontend::lint::lint_files;
 
 use crate::cli::cluster_source::load_optional_offline;
 use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Page, Style, sanitize};
+use crate::cli::output::{Page, Style, errors_and_warnings, sanitize};
 use crate::cli::session::Session;
 
 /// The most unchecked files to list by name; the JSON has all of them.
@@ -67,8 +67,7 @@ impl Linted {
     }
 
     fn count(&self, severity: Severity) -> usize {
-        let found = self.report.findings.iter();
-        found.filter(|it| it.rule.severity() == severity).count()
+        severity.count_in(&self.report.findings)
     }
 
     /// Summarizes what was checked, by program: `haproxy (2 files, 6 servers)`.
@@ -98,10 +97,7 @@ impl Linted {
         let (errors, warnings) = (self.count(Severity::Error), self.count(Severity::Warning));
         let files = counted(self.files, "file");
         if errors + warnings > 0 {
-            return format!(
-                "Errors: {errors}, warnings: {warnings}, files: {}.",
-                self.files
-            );
+            return format!("{} in {files}", errors_and_warnings(&self.report.findings));
         }
         if self.report.checked.is_empty() {
             return format!("{} ({files}).", Style::Warn.paint("Nothing was checked"));
@@ -113,7 +109,8 @@ impl Linted {
 impl Linted {
     pub(super) fn page(&self, page: &mut Page) {
         for found in &self.report.findings {
-            print_finding(page, found);
+            let place = format!("{}:{}", found.location.file, found.location.line);
+            page.finding(found, Some(&place), Some(found.rule.why()));
         }
         if !self.report.checked.is_empty() {
             page.line(format!("Checked: {}.", self.checked()));
@@ -128,21 +125,6 @@ impl Linted {
         }
         page.line(self.verdict());
     }
-}
-
-fn print_finding(page: &mut Page, found: &Finding) {
-    let rule = found.rule;
-    let style = Style::from(rule.severity());
-    let location = format!("{}:{}", sanitize(&found.location.file), found.location.line);
-    let severity = style.paint(&format!("{:<7}", rule.severity().as_str()));
-    let location = Style::Strong.paint(&location);
-    page.line(format!(
-        "{location}  {severity}  {} {}",
-        rule.id(),
-        rule.name()
-    ));
-    page.line(format!("    {}: {}", sanitize(&found.message), rule.why()));
-    page.line(format!("    {} {}", Style::Good.paint("fix:"), rule.fix()));
 }
 
 pub(super) fn check(files: &[PathBuf], session: &Session) -> Result<Linted, CliError> {

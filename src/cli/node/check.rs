@@ -3,7 +3,7 @@
 use clap::Args;
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
 use etcdha_model::host::Finding;
-use etcdha_model::{NodeName, Severity, counted};
+use etcdha_model::{NodeName, Severity};
 use etcdha_workflow::node::check::check;
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ use crate::cli::cluster_source::{ensure_known_nodes, load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
+use crate::cli::output::{Output, Page, Report, Style, Table, errors_and_warnings};
 use crate::cli::session::Session;
 
 /// Check whether hosts are ready for etcd and Kubernetes
@@ -39,8 +39,7 @@ struct CheckDocument(NodeCheckReport);
 
 impl CheckDocument {
     fn count(&self, severity: Severity) -> usize {
-        let findings = self.0.findings.iter();
-        findings.filter(|found| found.severity == severity).count()
+        severity.count_in(&self.0.findings)
     }
 }
 
@@ -65,16 +64,12 @@ impl Report for CheckDocument {
             page.blank();
         }
         for found in &self.0.findings {
-            print_finding(page, found);
+            page.finding(found, Some(found.location.as_str()), None);
         }
         page.line(if self.0.findings.is_empty() {
             format!("{}.", Style::Good.paint("Nothing is wrong"))
         } else {
-            format!(
-                "{}, {}",
-                counted(self.count(Severity::Error), "error"),
-                counted(self.count(Severity::Warning), "warning")
-            )
+            errors_and_warnings(&self.0.findings)
         });
         if !self.0.not_checked.is_empty() {
             let names: Vec<_> = self.0.not_checked.iter().map(NodeName::as_str).collect();
@@ -128,23 +123,6 @@ fn table(report: &NodeCheckReport) -> Table {
         ]);
     }
     table
-}
-
-fn print_finding(page: &mut Page, found: &Finding) {
-    let style = Style::from(found.severity);
-    page.line(format!(
-        "{}  {}  {} {}",
-        Style::Strong.paint(found.location.as_str()),
-        style.paint(found.severity.as_str()),
-        found.rule.id(),
-        found.rule.name()
-    ));
-    page.line(format!("    {}", sanitize(&found.message)));
-    page.line(format!(
-        "    {} {}",
-        Style::Good.paint("fix:"),
-        sanitize(&found.fix)
-    ));
 }
 
 pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {

@@ -3,6 +3,7 @@
 //! Invariant: commands return values, this folder renders them. No other folder prints.
 
 mod confirm;
+mod findings;
 mod format;
 pub mod json;
 mod page;
@@ -15,6 +16,7 @@ mod writer;
 
 pub use confirm::Consent;
 pub use etcdha_model::bytes;
+pub use findings::errors_and_warnings;
 pub use format::Format;
 pub use page::{Page, wrapped};
 pub use progress::Progress;

@@ -114,7 +114,7 @@ impl Report for VerifyReport {
     fn page(&self, page: &mut Page) {
         let found = &self.found;
         for finding in &found.findings {
-            draw(page, finding);
+            print_finding(page, finding);
         }
         let listed = found.findings.len() as u64;
         let all = found.errors + found.warnings;
@@ -155,26 +155,14 @@ fn finding(found: &Finding) -> v1::SnapshotFinding {
     }
 }
 
-fn draw(page: &mut Page, found: &Finding) {
-    let style = Style::from(found.severity);
-    let location = match found.location.offset {
+fn print_finding(page: &mut Page, found: &Finding) {
+    let place = match found.location.offset {
         Some(offset) => format!("offset {offset}"),
         None => "file".to_owned(),
     };
-    page.line(format!(
-        "{}  {}  {} {}",
-        Style::Strong.paint(&location),
-        style.paint(found.severity.as_str()),
-        found.rule.id(),
-        found.rule.name()
-    ));
     let bucket = found.location.bucket.as_ref();
-    let bucket = bucket.map_or(String::new(), |name| format!("bucket {name}: "));
-    page.line(format!(
-        "    {}{}",
-        sanitize(&bucket),
-        sanitize(&found.message)
-    ));
+    let detail = bucket.map(|name| format!("in bucket {name}"));
+    page.finding(found, Some(&place), detail.as_deref());
 }
 
 /// Returns the summary line.

@@ -160,8 +160,8 @@ fn a_connection_to_a_server_that_is_taken_out_is_reset_and_without_servers_none_
     let checked = fixture.frontend(5, &format!("check {}", fixture.all_flags()));
     assert_eq!(
         checked.stdout.matches("server-unreachable").count(),
-        // Once for each of the three servers, and once in the advice.
-        4,
+        // Once for each of the three servers.
+        3,
         "{}",
         checked.stdout
     );

@@ -73,9 +73,6 @@ impl LintReport {
 
     /// The number of findings with this severity.
     pub fn count(&self, severity: Severity) -> usize {
-        self.findings
-            .iter()
-            .filter(|finding| finding.severity == severity)
-            .count()
+        severity.count_in(&self.findings)
     }
 }

@@ -96,10 +96,7 @@ pub enum CheckError {
 impl CheckReport {
     /// How many findings are of that severity.
     pub fn count(&self, severity: Severity) -> usize {
-        let findings = self.findings.iter();
-        findings
-            .filter(|finding| finding.severity == severity)
-            .count()
+        severity.count_in(&self.findings)
     }
 }
 
