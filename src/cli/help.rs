@@ -1,19 +1,16 @@
 //! `etcdha help ID` and `etcdha help --all`. The help of a command comes from clap.
-//!
-//! An id is looked up in the tables of the reference, so that the help and the manual agree.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use clap::Command;
 use etcdha_model::request::Query;
+use etcdha_model::{Explanation, RefusalId};
 use etcdha_planner::findings::FindingId;
 
 use super::error::CliError;
 use super::exit_code::ExitCode;
 use super::output::{Output, sanitize, wrapped};
-
-const REFUSALS: &str = include_str!("../../docs/reference/refusals.md");
 
 /// Returns the word after `help`, unless it is one that clap answers.
 pub(super) fn topic<'a>(argv: &'a [OsString], tree: &Command) -> Option<&'a str> {
@@ -87,95 +84,82 @@ fn list_commands(parent: &Command, path: &str, found: &mut Vec<(String, String)>
     }
 }
 
-/// Returns the pages of the reference that explain ids, each with what its ids stand for.
-fn pages() -> [(&'static str, String); 7] {
-    [
+/// What the ids of `doctor` are. Their fix depends on the cluster, so no table has it.
+const DOCTOR_FINDING: &str = "a finding of etcdha doctor";
+
+/// Returns the explanation of every id, with what kind of id it is.
+fn all_explanations() -> impl Iterator<Item = (&'static str, Explanation)> {
+    let tables = [
         (
             "a refusal: etcdha has checked first, and has changed nothing",
-            REFUSALS.to_owned(),
+            RefusalId::explanations(),
         ),
-        ("a finding of etcdha doctor", FindingId::document()),
+        (DOCTOR_FINDING, FindingId::explanations()),
         (
             "a rule of etcdha certs check",
-            etcdha_pki::check::Rule::document(),
+            etcdha_pki::check::Rule::explanations(),
         ),
         (
             "a rule of etcdha node check",
-            etcdha_model::host::Rule::document(),
+            etcdha_model::host::Rule::explanations(),
         ),
         (
             "a rule of etcdha snapshot verify",
-            etcdha_formats::snapshot::verify::Rule::document(),
+            etcdha_formats::snapshot::verify::Rule::explanations(),
         ),
         (
             "a rule of etcdha lint for manifests",
-            etcdha_manifest::lint::Rule::document(),
+            etcdha_manifest::lint::Rule::explanations(),
         ),
         (
             "a rule of etcdha lint for load balancers",
-            etcdha_manifest::frontend::lint::Rule::document(),
+            etcdha_manifest::frontend::lint::Rule::explanations(),
         ),
-    ]
+        (
+            "a rule of etcdha frontend check",
+            etcdha_workflow::frontend::local::Rule::explanations(),
+        ),
+    ];
+    tables
+        .into_iter()
+        .flat_map(|(kind, table)| table.into_iter().map(move |it| (kind, it)))
 }
 
 /// Returns every id that has an explanation.
-pub(super) fn ids() -> BTreeSet<String> {
-    let pages = pages();
-    let lines = pages.iter().flat_map(|(_, page)| page.lines());
-    let first_cells = lines.filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
-    let ids = first_cells.map(|cell| cell.trim_matches('`'));
-    ids.filter(|id| *id != "Id" && !id.contains(' '))
-        .map(str::to_owned)
-        .collect()
+pub(super) fn ids() -> BTreeSet<&'static str> {
+    all_explanations().map(|(_, it)| it.id).collect()
 }
 
-/// Returns every explanation of an id. A refusal and a finding may share one.
-fn explanations(id: &str) -> String {
-    let pages = pages();
-    let id = id.trim_matches(['[', ']', ':']);
-    let found = pages
-        .iter()
-        .filter_map(|(kind, page)| explanation(id, kind, page));
-    found.collect::<Vec<_>>().join("\n")
+/// Returns every explanation of an id or a name. A refusal and a finding may share one.
+fn explanations(word: &str) -> String {
+    // It may have been copied from a message such as `refused [locked]:`.
+    let word = word.trim_matches(['[', ']', ':']);
+    let found = all_explanations().filter(|(_, it)| it.is_called(word));
+    Vec::from_iter(found.map(|(kind, it)| as_text(kind, &it))).join("\n")
 }
 
-/// Formats the row of a Markdown table that has this id or name.
-fn explanation(id: &str, kind: &str, page: &str) -> Option<String> {
-    let mut headers = Vec::new();
-    for line in page.lines().filter(|line| line.starts_with("| ")) {
-        let cells: Vec<_> = line.trim_matches('|').split(" | ").map(str::trim).collect();
-        if cells[0] == "Id" {
-            headers = cells;
-            continue;
-        }
-        let is_named = headers.iter().zip(&cells).any(|(header, cell)| {
-            matches!(*header, "Id" | "Name") && cell.trim_matches('`').eq_ignore_ascii_case(id)
-        });
-        if is_named {
-            let mut text = format!("{} is {kind}.\n\n", cells[0].trim_matches('`'));
-            let mut pages = Vec::new();
-            for (header, cell) in headers.iter().zip(&cells).skip(1) {
-                text += &wrapped(&format!("{header}: {}", without_links(cell, &mut pages)));
-                text.push('\n');
-            }
-            if headers.contains(&"Danger") {
-                text += &format!(
-                    "What to do: {} prints the fix below it, for your cluster's state.\n",
-                    Query::Doctor
-                );
-            }
-            for page in pages {
-                text += &format!("See: {page}\n");
-            }
-            return Some(text);
-        }
+fn as_text(kind: &str, explanation: &Explanation) -> String {
+    let mut text = format!("{} is {kind}.\n\n", explanation.id);
+    let mut pages = Vec::new();
+    for (heading, field) in explanation.fields() {
+        text += &wrapped(&format!("{heading}: {}", without_links(field, &mut pages)));
+        text.push('\n');
     }
-    None
+    if kind == DOCTOR_FINDING {
+        text += &format!(
+            "What to do: {} prints the fix below it, for your cluster's state.\n",
+            Query::Doctor
+        );
+    }
+    for page in pages {
+        text += &format!("See: {page}\n");
+    }
+    text
 }
 
 /// Replaces each Markdown link by its text, and adds the page that it leads to to `pages`.
-fn without_links(cell: &str, pages: &mut Vec<String>) -> String {
-    let mut text = cell.replace("\\|", "|");
+fn without_links(markdown: &str, pages: &mut Vec<String>) -> String {
+    let mut text = markdown.to_owned();
     while let Some(middle) = text.find("](")
         && let Some(start) = text[..middle].rfind('[')
         && let Some(length) = text[middle..].find(')')
@@ -184,7 +168,6 @@ fn without_links(cell: &str, pages: &mut Vec<String>) -> String {
         let target = &text[middle + 2..middle + length];
         pages.push(match target.strip_prefix("../") {
             Some(page) => format!("docs/{page}"),
-            None if target.starts_with('#') => format!("docs/reference/refusals.md{target}"),
             None if target.contains("://") => target.to_owned(),
             None => format!("docs/reference/{target}"),
         });
@@ -196,8 +179,6 @@ fn without_links(cell: &str, pages: &mut Vec<String>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_model::RefusalId;
-
     use super::*;
 
     #[test]
@@ -246,6 +227,7 @@ mod tests {
             "swap-on",
             "m002",
             "F000",
+            "kernel-differs",
             "[locked]",
         ] {
             assert_ne!(explanations(id), "", "{id}");
