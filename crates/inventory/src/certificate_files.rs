@@ -12,6 +12,8 @@ use etcdha_steps::certificate_file::Chain;
 use etcdha_steps::{NewKey, Starter, Step};
 use jiff::{SignedDuration, Timestamp};
 
+use crate::needed_files::OtherPod;
+use crate::needed_files::kubelet::is_kubelets_own;
 use crate::revocation_lists::RevocationLists;
 use crate::{Certificates, EtcdSetup, Expiring, Expiry, Fact};
 
@@ -26,8 +28,6 @@ pub const KUBELET: &str = "kubelet";
 
 pub const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
 
-const KUBELET_PKI: &str = "/var/lib/kubelet/pki";
-
 /// The certificates of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateFiles {
@@ -38,6 +38,10 @@ pub struct CertificateFiles {
     /// The applications that have a certificate from `certs gen --client`, unless that is revoked.
     pub applications: Vec<Application>,
     pub lists: RevocationLists,
+    /// Where each master has the certificate and the key of each CA of Kubernetes, its main one first.
+    pub signing_authorities: BTreeMap<NodeName, Vec<[PathBuf; 2]>>,
+    /// The static pods that are not ours and read one of the files, by their nodes and their names.
+    pub other_pods: BTreeMap<(NodeName, &'static str), OtherPod>,
 }
 
 /// An application whose certificate is on the operator's machine.
@@ -67,6 +71,8 @@ pub struct CertificateFile {
     pub damage: Option<String>,
     /// False if it is for connections to Kubernetes, too.
     pub is_for_etcd: bool,
+    pub is_kubeconfig: bool,
+    /// The programs that read it only when they start.
     pub readers: Vec<&'static str>,
     /// The ports that present it, with their programs.
     pub servers: Vec<(&'static str, Endpoint)>,
@@ -89,7 +95,7 @@ impl CertificateFile {
     }
 
     pub fn is_kubelets_own(&self) -> bool {
-        self.path.starts_with(KUBELET_PKI)
+        is_kubelets_own(&self.path)
     }
 }
 
@@ -264,8 +270,10 @@ impl CertificateUse {
 
     /// True if an expiry has stopped a program of the node, as that of admin.conf does not.
     pub fn is_out_of_service(&self, node: &NodeName) -> bool {
+        let is_ours =
+            |name: &&'static str| !self.stored.other_pods.contains_key(&(node.clone(), *name));
         self.expired(node)
-            .any(|file| !file.readers.is_empty() || !file.servers.is_empty())
+            .any(|file| file.readers.iter().any(is_ours) || !file.servers.is_empty())
     }
 }
 

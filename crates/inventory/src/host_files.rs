@@ -13,14 +13,7 @@ use etcdha_model::PkiSpec;
 use etcdha_steps::needs_content;
 
 use crate::EtcdSetup;
-
-/// The flags that name further certificates of a member, which `certs gen` does not write.
-const OTHER_MEMBER_FILES: [&str; 4] = [
-    "client-cert-file",
-    "client-key-file",
-    "peer-client-cert-file",
-    "peer-client-key-file",
-];
+use crate::needed_files::NeededFiles;
 
 /// The paths that a planner has asked about. Nothing is known of any other path.
 #[derive(Clone, Debug, Default)]
@@ -69,29 +62,6 @@ pub fn certificates_dir(pods: &[ComponentPod]) -> PathBuf {
     named.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into())
 }
 
-/// Returns the files that these pods can't start without, and that the master does not have.
-///
-/// # Errors
-/// Those of `presence`.
-pub fn lacking_files<E>(
-    pods: &[ComponentPod],
-    presence: impl Fn(&Path) -> Result<Presence, E>,
-) -> Result<BTreeSet<PathBuf>, E> {
-    let pki = certificates_dir(pods);
-    let needed: BTreeSet<_> = pods.iter().flat_map(|pod| pod.needed_files(&pki)).collect();
-    let mut lacking = BTreeSet::new();
-    for path in needed {
-        if presence(&path)?.is_lost(&path) {
-            lacking.insert(path);
-        }
-    }
-    // A sidecar may write the configuration when the pod starts.
-    let plain = pods.iter().filter(|pod| !pod.has_sidecar());
-    let configuration = plain.flat_map(|pod| pod.configuration_files(&pki));
-    lacking.extend(without_content(configuration.collect(), &presence)?);
-    Ok(lacking)
-}
-
 /// Files that a member's flags name, by who can make them.
 pub struct NamedMemberFiles {
     /// Those that `certs gen` writes.
@@ -101,13 +71,18 @@ pub struct NamedMemberFiles {
 
 impl NamedMemberFiles {
     pub fn of(setup: &EtcdSetup) -> Self {
-        let named = |flags: &[&str]| {
-            let paths = flags.iter().filter_map(|flag| setup.file(flag));
-            BTreeSet::from_iter(paths.map(Path::to_owned))
+        let mut list = NeededFiles::default();
+        list.add_member(setup);
+        let paths = |is_issued: bool| {
+            let files = list.iter().filter(|file| {
+                file.is_required()
+                    && MEMBER_FILES.contains(&file.usage.setting.as_str()) == is_issued
+            });
+            files.map(|file| file.path.clone()).collect()
         };
         Self {
-            issued: named(&MEMBER_FILES),
-            others: &named(&OTHER_MEMBER_FILES) | &setup.shared_files(),
+            issued: paths(true),
+            others: paths(false),
         }
     }
 

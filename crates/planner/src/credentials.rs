@@ -6,7 +6,7 @@ use etcdha_model::NodeName;
 use etcdha_steps::{CredentialFiles, Target};
 
 /// The path at which kubeadm puts the administrator's kubeconfig.
-pub const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
+pub use etcdha_inventory::needed_files::kubeadm::ADMIN_CONF;
 
 /// Returns the kubeconfigs to try, best first. `masters` are those that have an `admin.conf`.
 ///

@@ -141,6 +141,15 @@ impl Kubeconfig {
         }
     }
 
+    /// The files with the CA, the certificate and the key, as far as those are not embedded.
+    pub fn files(&self) -> [Option<&Path>; 3] {
+        let parts = [Some(&self.ca), self.certificate.as_ref(), self.key.as_ref()];
+        parts.map(|part| match part? {
+            Material::Inline(_) => None,
+            Material::File(path) => Some(path.as_path()),
+        })
+    }
+
     /// Returns the credentials, loading any files with `read`.
     ///
     /// # Errors

@@ -81,6 +81,10 @@ pub struct SavedHost {
     /// The host's addresses, its main one first.
     pub addresses: Vec<IpAddr>,
     pub files: Vec<SavedFile>,
+    /// The files that the host does not have where kubeadm keeps them, by that usual path. A file that
+    /// is not named here is at its usual path, as all are in the archives of releases before 0.5.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub moved: BTreeMap<PathBuf, PathBuf>,
     /// The certificate and the key of etcd's CA, if both are among the files.
     pub etcd_ca: Option<[PathBuf; 2]>,
     /// The SHA-256 of each signing key's public half, by the name of its purpose.
@@ -164,6 +168,11 @@ impl SavedHost {
             )
         });
         self.signers.clone().into_iter().chain(lists).collect()
+    }
+
+    /// Returns where the host has the file that kubeadm keeps at this path.
+    pub fn place_of<'a>(&'a self, usual: &'a Path) -> &'a Path {
+        self.moved.get(usual).map_or(usual, PathBuf::as_path)
     }
 
     pub fn file(&self, path: impl AsRef<Path>) -> Option<&SavedFile> {

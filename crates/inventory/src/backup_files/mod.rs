@@ -11,7 +11,9 @@ use etcdha_manifest::kubeadm::component::Component;
 pub use opened::{OpenedFile, OpenedFiles};
 pub use pairs::{check_pairs, service_account_warning, unusable_keys};
 pub use signatures::{KnownKeys, Signing, key_id, sign};
-pub use signers::{KUBERNETES_SIGNER, SIGNERS, is_signers_file, signer_in, signers_in};
+pub use signers::{
+    KUBERNETES_SIGNER, SIGNERS, is_signers_file, saved_signers, signer_in, signers_in,
+};
 
 /// Where kubeadm writes the manifest of a stacked etcd.
 pub const ETCD_MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";

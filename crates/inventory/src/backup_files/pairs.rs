@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use etcdha_formats::snapshot::Survival;
-use etcdha_formats::snapshot::saved_files::{FilePurpose, Origin, SavedHost};
+use etcdha_formats::snapshot::saved_files::{Origin, SavedHost};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{KeyError, PrivateKey, pem_blocks};
 
 use super::OpenedFiles;
-use super::signers::SIGNERS;
+use super::signers::{TOKEN_SIGNER, saved_signers};
 use crate::EtcdSetup;
 
 /// How a key relates to the public keys in another file.
@@ -48,31 +48,35 @@ struct Pair {
     public: PathBuf,
     key: PathBuf,
     fit: Fit,
+    signs_tokens: bool,
 }
 
 impl Pair {
     fn read(opened: &OpenedFiles, origin: Origin, [public, key]: [PathBuf; 2]) -> Option<Self> {
         let fit = Fit::of(opened.read(origin, &public)?, opened.read(origin, &key)?);
-        Some(Self { public, key, fit })
+        let host = opened.saved.host(origin)?;
+        let signs_tokens = saved_signers(host)
+            .iter()
+            .any(|(name, [_, usual])| *name == TOKEN_SIGNER && host.place_of(usual) == key);
+        Some(Self {
+            public,
+            key,
+            fit,
+            signs_tokens,
+        })
     }
 
     /// An apiserver may take the public keys of service accounts from any other file, so the
     /// cluster may have worked like this.
     fn is_foreign_service_account_key(&self) -> bool {
-        self.key.ends_with("sa.key") && matches!(self.fit, Fit::Foreign)
+        self.signs_tokens && matches!(self.fit, Fit::Foreign)
     }
 }
 
 /// Returns the paths of the pairs that all masters share.
 fn shared_pairs(host: &SavedHost) -> impl Iterator<Item = [PathBuf; 2]> {
-    let shared = host
-        .files
-        .iter()
-        .filter(|file| file.purpose == FilePurpose::Shared);
-    shared.filter_map(|file| {
-        let (_, public, _) = SIGNERS.iter().find(|(.., key)| file.path.ends_with(key))?;
-        Some([file.path.with_file_name(public), file.path.clone()])
-    })
+    let signers = saved_signers(host).into_iter();
+    signers.map(|(_, usual)| usual.map(|path| host.place_of(&path).to_owned()))
 }
 
 fn pairs_of_master(opened: &OpenedFiles) -> impl Iterator<Item = Pair> {
@@ -179,7 +183,13 @@ mod tests {
             let mut found = Survival::default();
             let fit = Fit::of(file.as_bytes(), key.as_bytes());
             let [public, key] = ["/sa.pub", "/sa.key"].map(PathBuf::from);
-            judge(&Pair { public, key, fit }, &mut found);
+            let pair = Pair {
+                public,
+                key,
+                fit,
+                signs_tokens: true,
+            };
+            judge(&pair, &mut found);
             found.problems.concat()
         };
         assert_eq!(problems(&keys[1].to_pem()), "");

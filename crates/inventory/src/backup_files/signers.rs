@@ -1,27 +1,50 @@
 //! Identifies the keys with which a cluster signs, without their private halves.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use etcdha_formats::snapshot::saved_files::{FilePurpose, SavedHost};
 use etcdha_model::{Sha256, hex};
 use etcdha_pki::inspect::{self, CertificateFacts, first_certificate};
 
 /// The name of Kubernetes' CA among a host's signers.
 pub const KUBERNETES_SIGNER: &str = "Kubernetes CA";
 
+/// The name of the key that signs the tokens of service accounts.
+pub(super) const TOKEN_SIGNER: &str = "service account key";
+
 /// The keys that all masters share, below kubeadm's directory for certificates: the name of each,
 /// its public file and its private file.
 pub const SIGNERS: [(&str, &str, &str); 3] = [
     (KUBERNETES_SIGNER, "ca.crt", "ca.key"),
     ("front proxy CA", "front-proxy-ca.crt", "front-proxy-ca.key"),
-    ("service account key", "sa.pub", "sa.key"),
+    (TOKEN_SIGNER, "sa.pub", "sa.key"),
 ];
 
 /// Returns true for either half of a key that all masters share.
-pub fn is_signers_file(path: &Path) -> bool {
-    let mut names = SIGNERS
+pub fn is_signers_file(host: &SavedHost, path: &Path) -> bool {
+    let moved = host.moved.iter().filter(|(_, place)| *place == path);
+    let mut usual = moved.map(|(usual, _)| usual.as_path()).chain([path]);
+    usual.any(|usual| {
+        let mut signers = SIGNERS.iter();
+        signers.any(|(_, public, private)| usual.ends_with(public) || usual.ends_with(private))
+    })
+}
+
+/// Returns the signers whose keys a backup has of a host: the name of each, and the paths at which
+/// kubeadm keeps its two halves. [`SavedHost::place_of`] says where they are.
+pub fn saved_signers(host: &SavedHost) -> Vec<(&'static str, [PathBuf; 2])> {
+    let shared = host
+        .files
         .iter()
-        .flat_map(|(_, public, private)| [public, private]);
-    names.any(|name| path.ends_with(name))
+        .filter(|it| it.purpose == FilePurpose::Shared);
+    let in_place = shared
+        .map(|file| &file.path)
+        .filter(|path| host.moved.values().all(|it| it != *path));
+    let signers = host.moved.keys().chain(in_place).filter_map(|usual| {
+        let (name, public, _) = SIGNERS.iter().find(|(.., key)| usual.ends_with(key))?;
+        Some((*name, [usual.with_file_name(public), usual.clone()]))
+    });
+    signers.collect()
 }
 
 /// Identifies a CA by its public key, so that it stays the same when its certificate is renewed.

@@ -132,6 +132,10 @@ pub struct SharedFiles {
     pub files: BTreeMap<PathBuf, Option<String>>,
     /// The keys that the master should have, and has not.
     pub lost_keys: Vec<PathBuf>,
+    /// The files that the master does not have where kubeadm keeps them, by that usual path.
+    pub moved: BTreeMap<PathBuf, PathBuf>,
+    /// The files that only its other static pods read. Like those pods, they are not copied.
+    pub of_other_pods: BTreeSet<PathBuf>,
     /// The volumes of the pods, other than kubeadm's own.
     pub volumes: Vec<HostVolume>,
     /// The sockets in those volumes at which another program on the host serves, as a KMS plugin.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use etcdha_model::{KubernetesVersion, PkiSpec};
 use serde_json::{Value, json};
 
-use super::component::{Component, HostVolume, NamedFile, files_named_by, items};
+use super::component::{Component, HostVolume, NamedFile, Provider, files_named_by, items};
 use super::merge::{ClusterConfiguration, flags};
 use super::{KubeadmApi, UserConfig};
 
@@ -155,6 +155,7 @@ impl ClusterConfiguration {
                 ));
             }
         }
+        files.retain(|file| file.provider == Provider::Cluster);
         files
     }
 

@@ -4,7 +4,7 @@ use etcdha_inventory::matching::is_listed_as;
 use etcdha_pki::check::Rule;
 use std::path::Path;
 
-use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile};
+use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Sharing};
 use etcdha_inventory::programs::{BACKUP_JOB, FRONT_END, KUBELET};
 use etcdha_inventory::{HostFacts, Inventory};
 use etcdha_model::NodeName;
@@ -181,6 +181,8 @@ impl<'a> Survey<'a> {
             }
             _ => false,
         };
+        // kubeadm issues nothing at a path that the operator has chosen.
+        let is_issued = is_issued && file.usage.sharing != Sharing::Same;
         let mut copies = self.sound_copies(node, &file.path).into_iter();
         let has_source = copies.any(|(other, _)| !other.member.is_worker());
         let lacks_signer = file.program == "etcd" && self.inventory.signing_key.is_absent();
@@ -216,6 +218,7 @@ impl<'a> Survey<'a> {
         match (&file.kind, damage) {
             (_, Damage::NotMounted) => Remedy::ByHand(Chore::Mount),
             (FileKind::Program, _) => Remedy::ByHand(Chore::Reinstall),
+            (FileKind::OfOtherPod, _) => Remedy::ByHand(Chore::PutBack),
             (_, Damage::Closed { .. }) => Remedy::GiveToUser,
             (FileKind::Data, _) => self
                 .replacement(node)
@@ -235,7 +238,11 @@ impl<'a> Survey<'a> {
                     Chore::PutBack
                 },
             )),
-            (FileKind::OwnSettings, _) if is_of_node => Remedy::ByHand(Chore::PutBack),
+            (FileKind::OwnSettings | FileKind::Certificate | FileKind::PrivateKey(_), _)
+                if is_of_node =>
+            {
+                Remedy::ByHand(Chore::PutBack)
+            }
             (FileKind::Authority, _) if is_of_node => copy().unwrap_or_else(|| {
                 if node.member.is_worker() {
                     Remedy::ByHand(Chore::PutBack)

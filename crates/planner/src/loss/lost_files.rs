@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::StoredCluster;
+use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
 use etcdha_inventory::remains::{MemberRemains, Remains, StartFiles};
 use etcdha_inventory::{EtcdSetup, HostFacts, Inventory, MANIFEST_DIR};
 use etcdha_manifest::MEMBER_FILES;
@@ -12,7 +13,7 @@ use etcdha_model::{
     ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Refusal, RefusalId, Topology, advice,
     some_of,
 };
-use etcdha_steps::{KUBELET_CONF, Plan};
+use etcdha_steps::Plan;
 
 use super::data;
 use crate::credentials::ADMIN_CONF;
@@ -25,17 +26,6 @@ pub const COMMAND: &str = "restore --files-only";
 /// The warning for a repair that interrupts the quorum.
 pub const QUORUM_PAUSES: &str =
     "Too few members keep running while etcd restarts, so the API is away meanwhile.";
-
-/// The kubeconfigs of a master, each with its name among kubeadm's phases.
-pub const KUBECONFIGS: [(&str, &str); 4] = [
-    ("admin", ADMIN_CONF),
-    (
-        "controller-manager",
-        "/etc/kubernetes/controller-manager.conf",
-    ),
-    ("scheduler", "/etc/kubernetes/scheduler.conf"),
-    ("kubelet", KUBELET_CONF),
-];
 
 /// The state of the masters' files.
 pub struct Losses {

@@ -125,7 +125,7 @@ async fn observe_leaving(
         }
         // The reset must not delete the last copy of a CA's key.
         if let Some(source) = spec.member(&facts.source).filter(|_| !member.is_worker()) {
-            let keys = shared_files::list(spec, &spec.node(source), &facts.kubeadm.config, &[])?;
+            let keys = shared_files::list(spec, &spec.node(source), &facts.kubeadm.config)?;
             ensure_has_keys(&source.name, &keys)?;
         }
     }

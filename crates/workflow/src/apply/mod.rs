@@ -27,7 +27,7 @@ pub(crate) mod preflight;
 pub mod reset;
 mod resolve;
 pub(crate) mod setup;
-mod shared_files;
+pub(crate) mod shared_files;
 mod still_used;
 mod verify;
 mod wipe;

@@ -10,25 +10,27 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
+use etcdha_inventory::needed_files::{FileKind as NeededKind, Sharing};
 use etcdha_inventory::nodes::{Missing, Obstacle, SharedFiles};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
-use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
+use etcdha_manifest::kubeadm::component::HostVolume;
 use etcdha_model::node_path;
 use etcdha_steps::CopyFromMaster;
 
 use crate::Cluster;
 use crate::certs::retired;
 use crate::hosts::ca_location::ca_files;
-use crate::hosts::pod_files::{add_pod, files_below};
+use crate::hosts::needed_files::{self, files_below, is_small_file, shared_files};
 
-/// Lists the keys of a master, and what its `pods` read.
-pub(super) fn list(
+/// Lists the keys of a master, and what its control plane and its kubelet read.
+pub(crate) fn list(
     spec: &Cluster,
     source: &Node,
     config: &ClusterConfiguration,
-    pods: &[ComponentPod],
 ) -> Result<SharedFiles, FileError> {
-    let mut found = SharedFiles::default();
+    let needed = needed_files::read(source, None, config.certificates_dir())?;
+    let mut found = shared_files(source, &needed)?;
+    // `kubeadm join` reads these at its own paths, whatever the manifests name.
     let mut keys = config.shared_keys();
     if let Some(key) = config.etcd_ca_key() {
         let declared = ca_files(&spec.pki).key;
@@ -42,9 +44,20 @@ pub(super) fn list(
             None => found.lost_keys.push(path),
         }
     }
-    for pod in pods {
-        add_pod(&mut found, source, pod, config.certificates_dir())?;
+    for file in needed
+        .list
+        .iter()
+        .filter(|it| it.kind == NeededKind::OfOtherPod)
+    {
+        let mut uses = needed.list.iter().filter(|it| it.path == file.path);
+        if uses.all(|it| it.usage.sharing == Sharing::Own)
+            && !found.files.contains_key(&file.path)
+            && is_small_file(source, &file.path)?
+        {
+            found.of_other_pods.insert(file.path.clone());
+        }
     }
+    found.moved = needed.list.moved;
     Ok(found)
 }
 

@@ -1,24 +1,22 @@
 //! Collects certificates, CA keys, clocks and processes, from files and ssh alone.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::Process;
+use etcdha_host::node::{Node, Process};
 use etcdha_host::{parallel_map, probe, stat, systemd};
-use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::certificate_files::{
-    APISERVER, CONTROLLER_MANAGER, CertificateFiles, CertificateUse, ETCD, KUBELET, Program,
-    SCHEDULER, kubernetes_dir,
+    APISERVER, CertificateFiles, CertificateUse, ETCD, KUBELET, Program,
 };
+use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{MemberSpec, NodeName, Role};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{ca_paths_of, key_beside};
 use etcdha_planner::loss::data::{is_removed, latest_membership};
 use etcdha_planner::member_files::ca_in;
-use etcdha_steps::{KUBELET_CONF, Starter};
+use etcdha_steps::Starter;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::apiserver::nodes::find_manifest;
@@ -27,6 +25,7 @@ use crate::certs::issuing::{lifetime, load_authority};
 use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::hosts::etcd_setup::{find_process, read_setup};
 use crate::hosts::identity;
+use crate::hosts::static_pods::StaticPods;
 use crate::{Cluster, ObserveError};
 
 /// How exactly the start of a process can be compared with the time of a file.
@@ -141,11 +140,9 @@ fn load_authorities(
             ]
             .map(|it| node.path(it)),
         );
-        for name in ["ca", "front-proxy-ca"] {
-            pairs.push(
-                ["crt", "key"]
-                    .map(|it| node.path(kubernetes_dir(spec).join(name).with_extension(it))),
-            );
+        let of_kubernetes = found.stored.signing_authorities.get(&node.name);
+        for pair in of_kubernetes.into_iter().flatten() {
+            pairs.push(pair.each_ref().map(|it| node.path(it)));
         }
     }
     // A separate CA for peers is known only from the members' flags.
@@ -179,7 +176,8 @@ fn programs(
     ahead: SignedDuration,
 ) -> Result<Vec<(&'static str, Program)>, ObserveError> {
     let node = spec.node(member);
-    let mut programs = find_programs(spec, member)?;
+    let mut programs = find_programs(spec, member, inventory)?;
+    programs.extend(other_pods(&node, inventory)?);
     let now = SystemTime::from(Timestamp::now() + ahead + START_PRECISION);
     for file in inventory
         .on(&member.name)
@@ -200,20 +198,50 @@ fn programs(
     Ok(programs)
 }
 
+/// Returns the static pods that are not ours, read a certificate, and can be seen to run. The member of
+/// another etcd is left out, because nothing is known of its quorum.
+fn other_pods(
+    node: &Node,
+    inventory: &CertificateFiles,
+) -> Result<Vec<(&'static str, Program)>, FileError> {
+    let mut found = Vec::new();
+    for ((on, name), pod) in &inventory.other_pods {
+        let Some((process_name, container)) = pod.main_container() else {
+            continue;
+        };
+        if *on != node.name || pod.runs_etcd() {
+            continue;
+        }
+        let mut processes = node.processes(process_name)?;
+        processes.retain(|it| it.container.as_ref().is_some_and(|it| it.name == container));
+        if !processes.is_empty() {
+            let starter = Starter::Manifest(pod.manifest.clone());
+            found.push((*name, program(starter, &processes)));
+        }
+    }
+    Ok(found)
+}
+
 fn find_programs(
     spec: &Cluster,
     member: &MemberSpec,
+    inventory: &CertificateFiles,
 ) -> Result<Vec<(&'static str, Program)>, ObserveError> {
     let (node, mut starters, mut found) = (spec.node(member), Vec::new(), Vec::new());
-    if stat::exists(node.path(KUBELET_CONF))? && systemd::is_controllable(&node.host)? {
+    let mut kubeconfigs = inventory.on(&member.name).filter(|it| it.is_kubeconfig);
+    let has_joined = kubeconfigs.any(|file| file.readers.contains(&KUBELET));
+    if has_joined && systemd::is_controllable(&node.host)? {
         starters.push((KUBELET, Starter::Unit(KUBELET.to_owned())));
     }
     if let FoundManifest::One(manifest) = find_manifest(&node, member, spec)? {
         starters.push((APISERVER, Starter::Manifest(manifest.path)));
     }
-    for name in [CONTROLLER_MANAGER, SCHEDULER] {
-        let path = Path::new(MANIFEST_DIR).join(name).with_extension("yaml");
-        starters.extend(stat::exists(node.path(&path))?.then_some((name, Starter::Manifest(path))));
+    let pods = StaticPods::read(&node)?;
+    for component in [Component::ControllerManager, Component::Scheduler] {
+        let path = pods.path_of(component);
+        if stat::exists(node.path(&path))? {
+            starters.push((component.name(), Starter::Manifest(path)));
+        }
     }
     for (name, starter) in starters {
         found.push((name, program(starter, &node.processes(name)?)));

@@ -1,4 +1,4 @@
-//! Lists the certificates that the control plane and the kubelets use, and who reads each.
+//! Lists the certificates that the nodes and the operator use, and who reads each.
 //!
 //! Invariant: no directory is searched, except etcdha's own for applications. A stray file may be a
 //! backup, or a certificate that should end.
@@ -8,65 +8,30 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
-use etcdha_inventory::EtcdSetup;
-use etcdha_inventory::apiserver_manifest::FoundManifest;
-use etcdha_inventory::certificate_files::{
-    APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateFiles, ETCD, KUBELET, SCHEDULER,
-    kubernetes_dir,
-};
-use etcdha_inventory::revocation_lists::PortList;
-use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, Role, Scheme};
-use etcdha_pki::{ca_paths, key_beside, kinds_of};
+use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles};
+use etcdha_manifest::kubeadm::embedded_certificates;
+use etcdha_model::{MemberSpec, Role};
+use etcdha_pki::{ca_paths, kinds_of};
 use etcdha_planner::frontend_files::CONFIG_DIR;
 use etcdha_planner::member_files::{ca_in, pair_in};
 use etcdha_steps::certificate_file::chains;
 use zeroize::Zeroizing;
 
-use super::{applications, revocation_lists};
+use super::{applications, node_files, revocation_lists};
 use crate::Cluster;
-use crate::apiserver::nodes::find_manifest;
 use crate::hosts::ca_location::{ca_files, is_reachable, rotation_files};
 use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::files::{if_readable, operator_node};
 use crate::hosts::identity;
 
-/// The programs that read a file only when they start.
-type Readers = &'static [&'static str];
-
-/// kubeadm's files, absolute or in its directory of certificates.
-const KUBERNETES_FILES: [(&str, Readers); 13] = [
-    ("ca.crt", &[APISERVER, CONTROLLER_MANAGER, KUBELET]),
-    ("front-proxy-ca.crt", &[APISERVER, CONTROLLER_MANAGER]),
-    ("apiserver.crt", &[]),
-    ("apiserver-kubelet-client.crt", &[]),
-    ("front-proxy-client.crt", &[]),
-    ("/etc/kubernetes/pki/ca.crt", &[KUBELET]),
-    ("/etc/kubernetes/admin.conf", &[]),
-    ("/etc/kubernetes/super-admin.conf", &[]),
-    (
-        "/etc/kubernetes/controller-manager.conf",
-        &[CONTROLLER_MANAGER],
-    ),
-    ("/etc/kubernetes/scheduler.conf", &[SCHEDULER]),
-    ("/etc/kubernetes/kubelet.conf", &[KUBELET]),
-    (
-        "/var/lib/kubelet/pki/kubelet-client-current.pem",
-        &[KUBELET],
-    ),
-    (
-        "/var/lib/kubelet/pki/kubelet-server-current.pem",
-        &[KUBELET],
-    ),
-];
-
 /// A file that may exist, with the host on which to look for it.
-struct Candidate {
+pub(super) struct Candidate {
     host: Node,
-    file: CertificateFile,
+    pub(super) file: CertificateFile,
 }
 
 impl Candidate {
-    fn at(node: &Node, path: PathBuf, is_for_etcd: bool, readers: Readers) -> Self {
+    pub(super) fn at(node: &Node, path: PathBuf, is_for_etcd: bool) -> Self {
         let file = CertificateFile {
             node: node.name.clone(),
             shown: node.path(&path).shown(),
@@ -75,7 +40,8 @@ impl Candidate {
             key: None,
             damage: None,
             is_for_etcd,
-            readers: readers.to_vec(),
+            is_kubeconfig: false,
+            readers: Vec::new(),
             servers: Vec::new(),
         };
         Self {
@@ -89,15 +55,36 @@ impl Candidate {
         self
     }
 
-    fn read(mut self) -> Result<Option<Self>, FileError> {
+    pub(super) fn read(mut self) -> Result<Option<Self>, FileError> {
         let Some(bytes) = self.host.read(&self.file.path)?.map(Zeroizing::new) else {
             return Ok(None);
         };
+        self.file.is_kubeconfig |= embedded_certificates(&bytes).is_ok();
         match chains(&bytes) {
             Ok(chains) => self.file.chains = chains,
             Err(why) => self.file.damage = Some(why),
         }
         Ok(Some(self))
+    }
+
+    /// Adds another use of a file to those that are known, or else the file itself.
+    pub(super) fn merge_into(self, all: &mut Vec<Self>) {
+        let is_same = |known: &&mut Self| {
+            known.file.path == self.file.path && known.host.host == self.host.host
+        };
+        let Some(Self { file: known, .. }) = all.iter_mut().find(is_same) else {
+            return all.push(self);
+        };
+        known.is_for_etcd &= self.file.is_for_etcd;
+        known.is_kubeconfig |= self.file.is_kubeconfig;
+        // A program's flags come later, and know better than the layout.
+        known.key = self.file.key.or(known.key.take());
+        for reader in self.file.readers {
+            if !known.readers.contains(&reader) {
+                known.readers.push(reader);
+            }
+        }
+        known.servers.extend(self.file.servers);
     }
 }
 
@@ -116,9 +103,13 @@ pub fn read_certificate_files(spec: &Cluster) -> Result<CertificateFiles, FileEr
     for (member, found) in spec.members.iter().zip(parallel_map(&spec.members, read)) {
         match found {
             Some(found) => {
-                let (files, ports) = found?;
+                let (files, of_node) = found?;
                 all.extend(files);
-                inventory.lists.ports.extend(ports);
+                inventory.lists.ports.extend(of_node.lists.ports);
+                inventory
+                    .signing_authorities
+                    .extend(of_node.signing_authorities);
+                inventory.other_pods.extend(of_node.other_pods);
             }
             None => inventory.unreachable.push(member.name.clone()),
         }
@@ -128,19 +119,7 @@ pub fn read_certificate_files(spec: &Cluster) -> Result<CertificateFiles, FileEr
     }
     let mut distinct: Vec<Candidate> = Vec::new();
     for found in all {
-        let is_same = |known: &&mut Candidate| {
-            known.file.path == found.file.path && known.host.host == found.host.host
-        };
-        match distinct.iter_mut().find(is_same) {
-            None => distinct.push(found),
-            Some(Candidate { file: known, .. }) => {
-                known.is_for_etcd &= found.file.is_for_etcd;
-                // A program's flags come later, and know better than the layout.
-                known.key = found.file.key.or(known.key.take());
-                known.readers.extend(found.file.readers);
-                known.servers.extend(found.file.servers);
-            }
-        }
+        found.merge_into(&mut distinct);
     }
     inventory.files = distinct.into_iter().map(|found| found.file).collect();
     inventory.lists.of_ca = revocation_lists::of_ca(spec)?;
@@ -150,7 +129,7 @@ pub fn read_certificate_files(spec: &Cluster) -> Result<CertificateFiles, FileEr
 
 fn add_applications(spec: &Cluster, inventory: &mut CertificateFiles) -> Result<(), FileError> {
     for (mut application, client) in applications::find(&spec.pki, inventory)? {
-        let at = |path| Candidate::at(&operator_node(), path, true, &[]);
+        let at = |path| Candidate::at(&operator_node(), path, true);
         let mut files = Vec::new();
         for candidate in [at(client.cert).with_key(Some(client.key)), at(client.ca)] {
             files.extend(if_readable(candidate.read())?.flatten().map(|it| it.file));
@@ -186,94 +165,25 @@ pub(crate) fn locate(spec: &Cluster, path: &Path) -> (Node, PathBuf) {
     found.unwrap_or_else(|| (operator_node(), path.to_owned()))
 }
 
+/// Returns the files of a node, and what else it adds to the cluster's inventory.
 fn of_member(
     spec: &Cluster,
     member: &MemberSpec,
-) -> Result<(Vec<Candidate>, Vec<PortList>), FileError> {
-    let (node, directory) = (spec.node(member), kubernetes_dir(spec));
-    let (mut files, mut ports) = (Vec::new(), Vec::new());
+) -> Result<(Vec<Candidate>, CertificateFiles), FileError> {
+    let node = spec.node(member);
+    let (mut files, mut inventory) = (Vec::new(), CertificateFiles::default());
+    let mut setup = None;
     if !member.is_worker() {
-        let setup = read_setup(spec, member, &node)?.filter(|_| member.roles.contains(&Role::Etcd));
-        files = of_etcd(spec, member, &node, setup.as_ref());
-        if let Some(setup) = &setup {
-            ports = revocation_lists::of_member(spec, member, &node, setup)?;
-        }
+        setup = read_setup(spec, member, &node)?.filter(|_| member.roles.contains(&Role::Etcd));
+        files = declared(spec, member, &node, &spec.pki.host_dir);
     }
-    let apiserver = match find_manifest(&node, member, spec)? {
-        FoundManifest::One(manifest) => Some(manifest.settings),
-        _ => None,
-    };
-    if let Some(etcd) = apiserver.as_ref().map(|it| it.etcd.clone()) {
-        files.extend(
-            etcd.ca_file
-                .map(|it| Candidate::at(&node, it, true, &[APISERVER])),
-        );
-        files.extend(
-            etcd.cert_file
-                .map(|it| Candidate::at(&node, it, true, &[]).with_key(etcd.key_file)),
-        );
+    if let Some(setup) = &setup {
+        inventory.lists.ports = revocation_lists::of_member(spec, member, &node, setup)?;
     }
-    // Other installers keep etcd's own ca.crt in that directory.
-    for (name, readers) in KUBERNETES_FILES
-        .into_iter()
-        .filter(|(name, _)| apiserver.is_some() || name.starts_with('/'))
-    {
-        let path = directory.join(name);
-        let is_separate = path.extension().is_some_and(|extension| extension == "crt");
-        let key = if is_separate {
-            key_beside(&path)
-        } else {
-            path.clone()
-        };
-        let mut file = Candidate::at(&node, path, false, readers).with_key(Some(key));
-        let server = apiserver.as_ref().filter(|_| name == "apiserver.crt");
-        file.file
-            .servers
-            .extend(server.map(|it| (APISERVER, it.url.endpoint())));
-        files.push(file);
-    }
-    files.push(Candidate::at(
-        &node,
-        Path::new(CONFIG_DIR).join("ca.crt"),
-        false,
-        &[],
-    ));
-    let files = files.into_iter().filter_map(|it| it.read().transpose());
-    Ok((files.collect::<Result<_, _>>()?, ports))
-}
-
-fn of_etcd(
-    spec: &Cluster,
-    member: &MemberSpec,
-    node: &Node,
-    setup: Option<&EtcdSetup>,
-) -> Vec<Candidate> {
-    let mut files = declared(spec, member, node, &spec.pki.host_dir);
-    for (prefix, url) in [
-        ("", spec.client_url(member).0),
-        ("peer-", spec.peer_url(member).0),
-    ] {
-        let named = |flag: &str, readers| {
-            let path = setup?.file(&format!("{prefix}{flag}"))?;
-            let key = flag
-                .strip_suffix("cert-file")
-                .and_then(|start| setup?.file(&format!("{prefix}{start}key-file")));
-            Some(
-                Candidate::at(node, path.to_owned(), true, readers)
-                    .with_key(key.map(Path::to_owned)),
-            )
-        };
-        let EtcdUrl { scheme, host, port } = url;
-        let servers =
-            Vec::from_iter((scheme == Scheme::Https).then_some((ETCD, Endpoint { host, port })));
-        files.extend(named("cert-file", &[]).map(|mut found| {
-            found.file.servers = servers;
-            found
-        }));
-        files.extend(named("client-cert-file", &[]));
-        files.extend(named("trusted-ca-file", &[ETCD]));
-    }
-    files
+    let mut files = node_files::read(spec, member, setup.as_ref(), files, &mut inventory)?;
+    let of_front_end = Candidate::at(&node, Path::new(CONFIG_DIR).join("ca.crt"), false);
+    files.extend(of_front_end.read()?);
+    Ok((files, inventory))
 }
 
 /// etcdha itself connects with these, if they exist.
@@ -287,7 +197,7 @@ fn of_operator(spec: &Cluster) -> Vec<Candidate> {
         .into_iter()
         .filter(|path| is_reachable(spec, path))
         .map(|path| locate(spec, &path));
-    let authorities = authorities.map(|(node, path)| Candidate::at(&node, path, true, &[]));
+    let authorities = authorities.map(|(node, path)| Candidate::at(&node, path, true));
     let copies = spec.all_but_workers().flat_map(|it| {
         declared(
             spec,
@@ -303,8 +213,8 @@ fn declared(spec: &Cluster, member: &MemberSpec, node: &Node, directory: &Path) 
     let leaves = kinds_of(spec, member)
         .into_iter()
         .map(|kind| pair_in(directory, spec, member, kind))
-        .map(|pair| Candidate::at(node, pair.cert, true, &[]).with_key(Some(pair.key)));
+        .map(|pair| Candidate::at(node, pair.cert, true).with_key(Some(pair.key)));
     leaves
-        .chain([Candidate::at(node, ca_in(directory, spec), true, &[])])
+        .chain([Candidate::at(node, ca_in(directory, spec), true)])
         .collect()
 }

@@ -12,6 +12,7 @@ pub mod issuing;
 pub(crate) mod key_copies;
 pub(crate) mod last_copies;
 pub mod names_in_use;
+mod node_files;
 pub mod on_host;
 pub(crate) mod paths;
 pub(crate) mod peer_ca;

@@ -91,7 +91,8 @@ fn signers(spec: &Cluster, files: &CertificateFiles, now: Timestamp) -> Vec<Cert
         let key = if file.shown == declared_cert {
             spec.hosts.resolve(&declared.key)
         } else {
-            node_of(spec, file).path(key_beside(&file.path))
+            let key = file.key.clone();
+            node_of(spec, file).path(key.unwrap_or_else(|| key_beside(&file.path)))
         };
         file.certificates().all(CertificateFacts::is_ca) && matches!(stat::is_file(key), Ok(true))
     };

@@ -229,6 +229,7 @@ mod tests {
             chains: vec![vec![certificate]],
             damage: None,
             is_for_etcd: false,
+            is_kubeconfig: false,
             readers: Vec::new(),
             servers,
         };

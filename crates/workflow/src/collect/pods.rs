@@ -1,6 +1,5 @@
 //! Reads the manifests, processes and logs of a master's control plane.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -8,25 +7,22 @@ use etcdha_engine::{is_lost, logged_by_pod};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, pod_log};
 use etcdha_host::{stat, systemd};
-use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::needed_files::NeededFiles;
+use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
 use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
-use etcdha_manifest::flags::Program;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
-use etcdha_manifest::pod::StaticPod;
-use etcdha_model::FileText;
+use etcdha_model::PkiSpec;
 use etcdha_planner::commands::apply::masters::{pod_of, text_of};
 use etcdha_steps::KUBELET_CONF;
 
 use crate::ObserveError;
-use crate::hosts::components;
+use crate::hosts::host_files::presence;
 use crate::hosts::kubelet::KUBELET_CERTIFICATE;
-use crate::hosts::pod_files::lacking_files;
+use crate::hosts::static_pods::StaticPods;
+use crate::hosts::{components, needed_files};
 
 /// The kubelet tries a pod again at least every five minutes, so this covers its last attempts.
 const JOURNAL_AGE: Duration = Duration::from_secs(15 * 60);
-
-/// The further manifests of each program.
-type Copies = BTreeMap<&'static str, Vec<PathBuf>>;
 
 /// Collects the facts. The log of a running apiserver is only read if `is_apiserver_unready`.
 pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterPods, FileError> {
@@ -36,8 +32,8 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
         is_kubelet_stopped: false,
         lost_files: Vec::new(),
     };
-    let (found, mut copies) = manifests(node)?;
-    for (component, manifest) in expected_pods(node, found)? {
+    let mut found = StaticPods::read(node)?;
+    for (component, manifest) in expected_pods(node, &found)? {
         let process = process(node, component)?;
         let is_unready = component == Component::Apiserver && is_apiserver_unready;
         let has_trouble = process == Process::Absent || (process == Process::Runs && is_unready);
@@ -45,20 +41,16 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
         master.pods.push(PodFacts {
             component,
             manifest,
-            copies: copies.remove(component.name()).unwrap_or_default(),
+            copies: found.copies.remove(&component).unwrap_or_default(),
             process,
             logged: logged.flatten(),
             kubelet_logged: None,
         });
     }
     if node.host.can_run() {
-        let manifests = master.pods.iter().map(|it| (it.component, &it.manifest));
-        let pods = read_pods(node, manifests)?;
-        master.lost_files = lacking_files(node, &pods)?.into_iter().collect();
-        if is_lost(node, Path::new(KUBELET_CONF))? && stat::exists(node.path(KUBELET_CERTIFICATE))?
-        {
-            master.lost_files.push(KUBELET_CONF.into());
-        }
+        let needed = NeededFiles::of_pods(&found.components);
+        master.lost_files = Vec::from_iter(needed.lost(|_| true, |path| presence(node, path))?);
+        master.lost_files.extend(lost_kubeconfig_of_kubelet(node)?);
     }
     let is_absent = |pod: &PodFacts| pod.process == Process::Absent;
     if master.pods.iter().any(is_absent) && systemd::is_controllable(&node.host)? {
@@ -74,107 +66,51 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
     Ok(master)
 }
 
-/// Reads the pods of those manifests that have kubeadm's form.
-fn read_pods<'a>(
-    node: &Node,
-    manifests: impl Iterator<Item = (Component, &'a Manifest)>,
-) -> Result<Vec<ComponentPod>, FileError> {
-    let mut pods = Vec::new();
-    for (component, manifest) in manifests {
-        if let Manifest::Valid(path) = manifest {
-            let bytes = node.read(path)?.unwrap_or_default();
-            pods.extend(ComponentPod::parse(component, &bytes));
-        }
+fn lost_kubeconfig_of_kubelet(node: &Node) -> Result<Option<PathBuf>, FileError> {
+    // Reading the kubelet's unit takes many requests, which a sound master is spared.
+    if !is_lost(node, Path::new(KUBELET_CONF))? || !stat::exists(node.path(KUBELET_CERTIFICATE))? {
+        return Ok(None);
     }
-    Ok(pods)
+    let needed = needed_files::read(node, None, PkiSpec::KUBEADM_DIR.as_ref())?;
+    let path = needed.list.place_of(KUBELET_CONF);
+    Ok(is_lost(node, &path)?.then_some(path))
 }
 
-/// Returns a master's pods, and the components for which it has neither a manifest nor a service.
-pub(crate) fn present_and_missing(
-    node: &Node,
-) -> Result<(Vec<ComponentPod>, Vec<Component>), FileError> {
-    let (found, _) = manifests(node)?;
+/// Returns the components for which a master has neither a manifest nor a service.
+pub(super) fn lost_manifests(node: &Node, found: &StaticPods) -> Result<Vec<Component>, FileError> {
     let mut missing = Vec::new();
-    for (component, manifest) in Component::ALL.into_iter().zip(&found) {
-        if *manifest == Manifest::Missing && process(node, component)? != Process::RunsAsService {
+    for component in Component::ALL {
+        if found.manifest(component) == Manifest::Missing
+            && process(node, component)? != Process::RunsAsService
+        {
             missing.push(component);
         }
     }
-    let pods = read_pods(node, Component::ALL.into_iter().zip(&found))?;
-    Ok((pods, missing))
+    Ok(missing)
 }
 
 /// Returns the pods that the host should run, each with the state of its manifest.
 ///
 /// The cluster file can't tell, because it may name masters that have yet to join. But kubeadm gives
 /// the scheduler and the controller manager a kubeconfig, which stays when a manifest is lost.
-fn expected_pods(
-    node: &Node,
-    found: [Manifest; 3],
-) -> Result<Vec<(Component, Manifest)>, FileError> {
-    let [apiserver, controller_manager, scheduler] = found;
+fn expected_pods(node: &Node, found: &StaticPods) -> Result<Vec<(Component, Manifest)>, FileError> {
+    let apiserver = found.manifest(Component::Apiserver);
     let mut expected = Vec::new();
-    for (component, manifest, kubeconfig) in [
-        (
-            Component::ControllerManager,
-            controller_manager,
-            "/etc/kubernetes/controller-manager.conf",
-        ),
-        (
-            Component::Scheduler,
-            scheduler,
-            "/etc/kubernetes/scheduler.conf",
-        ),
-    ] {
-        if manifest != Manifest::Missing || stat::exists(node.path(kubeconfig))? {
-            expected.push((component, manifest));
+    for (name, kubeconfig) in KUBECONFIGS {
+        for component in Component::ALL
+            .into_iter()
+            .filter(|it| it.name().ends_with(name))
+        {
+            let manifest = found.manifest(component);
+            if manifest != Manifest::Missing || stat::exists(node.path(kubeconfig))? {
+                expected.push((component, manifest));
+            }
         }
     }
     if apiserver != Manifest::Missing || !expected.is_empty() {
         expected.insert(0, (Component::Apiserver, apiserver));
     }
     Ok(expected)
-}
-
-/// Finds the manifest of each of [`Component::ALL`], whatever its file is called, and its copies. A
-/// copy usually has a longer name than the original.
-fn manifests(node: &Node) -> Result<([Manifest; 3], Copies), FileError> {
-    let mut copies = Copies::new();
-    let mut files = node.manifests(Path::new(MANIFEST_DIR))?;
-    files.sort_by_key(String::len);
-    let directory = Path::new(MANIFEST_DIR);
-    let mut found = [Manifest::Missing, Manifest::Missing, Manifest::Missing];
-    for file in files {
-        let path = directory.join(&file);
-        // An empty file has nothing left to correct, so it counts as missing.
-        let Some(bytes) = node.read(&path)?.filter(|bytes| !bytes.is_empty()) else {
-            continue;
-        };
-        let parsed = StaticPod::parse(&bytes);
-        for (component, manifest) in Component::ALL.into_iter().zip(&mut found) {
-            match &parsed {
-                Ok(pod) if runs(pod, component) && matches!(manifest, Manifest::Valid(_)) => {
-                    copies
-                        .entry(component.name())
-                        .or_default()
-                        .push(path.clone());
-                }
-                Ok(pod) if runs(pod, component) => *manifest = Manifest::Valid(path.clone()),
-                Err(error) if *manifest == Manifest::Missing && file.contains(component.name()) => {
-                    *manifest = Manifest::Invalid(path.clone(), error.to_string());
-                }
-                _ => {}
-            }
-        }
-    }
-    Ok((found, copies))
-}
-
-fn runs(pod: &StaticPod, component: Component) -> bool {
-    let mut containers = pod.containers.iter();
-    pod.name() == component.name()
-        || containers.any(|container| container.name.value == component.name())
-        || (component == Component::Apiserver && Program::Apiserver.container(pod).is_some())
 }
 
 fn process(node: &Node, component: Component) -> Result<Process, FileError> {

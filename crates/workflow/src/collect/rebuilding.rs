@@ -24,7 +24,7 @@ use futures_util::future::join_all;
 use crate::Cluster;
 use crate::hosts::files::operator_node;
 use crate::hosts::host_files::{examine, examine_with_processes};
-use crate::snapshot::files::of_master;
+use crate::snapshot::files::{needed_by, of_master};
 use crate::snapshot::restore::{observe_dir, owner, reserve_space, writer_on};
 
 /// Tries the ports at which the lost cluster used to serve.
@@ -147,7 +147,7 @@ pub(crate) async fn kept_master(
         .map(|path| node.read(Path::new(path)));
     Ok(KeptMaster {
         etcd_signer: signer_in(etcd_ca.transpose()?.flatten().as_deref()),
-        listed: of_master(node, Some(&apiserver), None)?,
+        listed: of_master(node, &needed_by(node, None)?, None)?,
         apiserver,
         manifest,
         other_servers,

@@ -9,7 +9,11 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{stat, systemd};
 use etcdha_inventory::backup_files::{ETCD_MANIFEST, KUBELET_CONFIG};
-use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir};
+use etcdha_inventory::host_files::NamedMemberFiles;
+use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
+use etcdha_inventory::needed_files::kubelet::is_kubelets_own;
+use etcdha_inventory::needed_files::{FileKind, NeededFile};
+use etcdha_inventory::programs::KUBELET;
 use etcdha_inventory::remains::{
     FoundData, Installation, MasterRemains, MemberData, MemberRemains, RebuildMarker, Remains,
     RunningProgram, StartFiles, marker_location,
@@ -20,16 +24,15 @@ use etcdha_model::host::DataDirState;
 use etcdha_model::{MemberSpec, Role};
 use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_planner::loss::data::SIBLING_INFIX;
-use etcdha_planner::loss::lost_files::KUBECONFIGS;
 use etcdha_steps::{KUBELET_CONF, KubeadmInit, KubeadmJoin, SET_ASIDE};
 
-use super::pods::present_and_missing;
+use super::pods::lost_manifests;
 use crate::Cluster;
 use crate::hosts::etcd_service;
 use crate::hosts::etcd_setup::pod::{self, FoundEtcd};
 use crate::hosts::files::if_readable;
 use crate::hosts::host_files::presence;
-use crate::hosts::pod_files::lacking_files;
+use crate::hosts::needed_files::{self, NodeFiles};
 
 /// `backups` is the directory in which earlier runs have set manifests aside.
 pub(super) fn observe(
@@ -60,7 +63,7 @@ fn read(
         remains.member = Some(read_member(spec, member, setup, backups)?);
     }
     if member.roles.contains(&Role::ControlPlane) {
-        remains.master = Some(read_master(&node)?);
+        remains.master = Some(read_master(&node, &spec.pki.kubernetes_dir())?);
     }
     if let Some((holder, path)) = marker_location(spec)
         && holder.name == member.name
@@ -238,37 +241,18 @@ fn renamed_data(node: &Node, directory: &Path) -> Result<Vec<FoundData>, FileErr
     Ok(found)
 }
 
-fn read_master(node: &Node) -> Result<MasterRemains, FileError> {
+fn read_master(node: &Node, certificates_dir: &Path) -> Result<MasterRemains, FileError> {
+    let needed = needed_files::read(node, None, certificates_dir)?;
     let mut master = MasterRemains {
         installation: installation(node)?,
-        has_kubelet: stat::exists(node.path(KUBELET_CONFIG))?,
+        has_kubelet: stat::exists(node.path(needed.list.place_of(KUBELET_CONFIG)))?,
         has_etcd_manifest: stat::exists(node.path(ETCD_MANIFEST))?,
         ..MasterRemains::default()
     };
     if !master.has_kubelet || !node.host.can_run() {
         return Ok(master);
     }
-    (master.pods, master.lost_manifests) = present_and_missing(node)?;
-    master.certificates_dir = certificates_dir(&master.pods);
-    master.lost_files = lacking_files(node, &master.pods)?;
-    let apiserver = master
-        .pods
-        .iter()
-        .find(|pod| pod.component() == Component::Apiserver);
-    if let Some(apiserver) = apiserver.filter(|_| !master.lost_files.is_empty()) {
-        master.lost_by_apiserver = lacking_files(node, std::slice::from_ref(apiserver))?;
-    }
-    master.has_control_plane = !master.pods.is_empty();
-    for (name, path) in KUBECONFIGS {
-        // A pod that is there names its kubeconfig itself.
-        let is_own = |component: &Component| component.name().ends_with(name);
-        let is_of_pod = Component::ALL.iter().any(is_own);
-        if !is_lost(node, Path::new(path))? {
-            master.has_control_plane |= is_of_pod;
-        } else if !is_of_pod || master.lost_manifests.iter().any(is_own) {
-            master.lost_files.insert(path.into());
-        }
-    }
+    add_lost_files(&mut master, node, needed)?;
     for name in ["etcd"]
         .into_iter()
         .chain(Component::ALL.map(Component::name))
@@ -283,6 +267,39 @@ fn read_master(node: &Node) -> Result<MasterRemains, FileError> {
         }
     }
     Ok(master)
+}
+
+pub(super) fn add_lost_files(
+    master: &mut MasterRemains,
+    node: &Node,
+    NodeFiles { list, pods, .. }: NodeFiles,
+) -> Result<(), FileError> {
+    master.lost_manifests = lost_manifests(node, &pods)?;
+    master.has_control_plane = !pods.components.is_empty();
+    master.pods = pods.components;
+    // `node repair` brings back the kubelet's settings, and the certificate that it gets by itself.
+    let is_put_back = |file: &NeededFile| match file.program.as_str() {
+        KUBELET => file.kind.is_credential() && !is_kubelets_own(&file.path),
+        _ => file.kind != FileKind::OfOtherPod,
+    };
+    master.lost_files = list.lost(is_put_back, |path| presence(node, path))?;
+    if !master.lost_files.is_empty() {
+        let is_apiservers = |file: &NeededFile| file.program == Component::Apiserver.name();
+        master.lost_by_apiserver = list.lost(is_apiservers, |path| presence(node, path))?;
+    }
+    for (name, usual) in KUBECONFIGS {
+        // A pod that is there names its kubeconfig itself.
+        let is_own = |component: &Component| component.name().ends_with(name);
+        let is_of_pod = Component::ALL.iter().any(is_own);
+        let path = list.place_of(usual);
+        if !is_lost(node, &path)? {
+            master.has_control_plane |= is_of_pod;
+        } else if !is_of_pod || master.lost_manifests.iter().any(is_own) {
+            master.lost_files.insert(path);
+        }
+    }
+    master.certificates_dir = list.certificates_dir;
+    Ok(())
 }
 
 fn installation(node: &Node) -> Result<Installation, FileError> {

@@ -21,6 +21,7 @@ use crate::apply::{ApplyRequest, newcomers};
 use crate::certs::generate;
 use crate::collect::repairing;
 use crate::hosts::files::operator_node;
+use crate::hosts::files_in_use::with_files_in_use;
 use crate::hosts::host_files::examine;
 use crate::hosts::kubelet;
 use crate::run::phases::{self, Phases, PlannedPhase};
@@ -143,7 +144,9 @@ impl RepairRun {
                 if nodes.is_empty() {
                     Plan::default()
                 } else {
-                    let (certs, found) = observe_certificates(request, &request.spec, nodes)?;
+                    // A member's certificate is issued where its manifest looks for it.
+                    let spec = with_files_in_use(request.spec.clone());
+                    let (certs, found) = observe_certificates(request, &spec, nodes)?;
                     authority = found.authority;
                     generate::plan(&certs, &found.observed)?
                 }

@@ -30,7 +30,7 @@ const OWN_KUBECONFIGS: [&str; 3] = [
 const OUTPUT_FLAGS: [&str; 4] = ["audit-log-path", "cert-dir", "log-dir", "log-file"];
 
 /// Flags that name a configuration without whose content the apiserver does not start.
-const CONFIGURATION_FLAGS: [&str; 4] = [
+pub const CONFIGURATION_FLAGS: [&str; 4] = [
     "audit-policy-file",
     "authentication-config",
     "authorization-config",
@@ -40,10 +40,41 @@ const CONFIGURATION_FLAGS: [&str; 4] = [
 /// A file that a flag of a control plane component names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedFile {
+    /// The flag without its dashes. That of a sidecar has the form `CONTAINER/FLAG`.
+    pub flag: String,
     /// Its path on the host.
     pub path: PathBuf,
     /// The read-only volume that it is in. It may refer to other files there.
     pub volume: Option<PathBuf>,
+    pub provider: Provider,
+}
+
+/// Who puts a file on a master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Provider {
+    /// kubeadm or etcdha issues one for each master at this path.
+    Installer,
+    /// It is in a store of trusted CAs, so it may come with the operating system.
+    System,
+    /// Nothing makes it for a new master, so that needs a copy.
+    Cluster,
+}
+
+impl NamedFile {
+    /// Describes a file whose volume is unknown.
+    pub fn at(flag: &str, path: PathBuf, certificates_dir: &Path) -> Self {
+        let provider = if is_own(&path, certificates_dir) {
+            Provider::Installer
+        } else {
+            Provider::Cluster
+        };
+        Self {
+            flag: flag.to_owned(),
+            path,
+            volume: None,
+            provider,
+        }
+    }
 }
 
 /// A path of the host that is mounted into a container.
@@ -75,44 +106,28 @@ impl ComponentPod {
         volumes
     }
 
-    /// The files that the flags of its containers name, and that all masters must have.
+    /// The files on the host that the flags of its containers name.
     pub fn named_files(&self, certificates_dir: &Path) -> Vec<NamedFile> {
         let mut files = Vec::new();
         for container in self.containers() {
+            let volumes = self.mounts(container);
             let words = items(&container["command"]).chain(items(&container["args"]));
             let mut flags = flag_values(words.filter_map(Value::as_str));
+            let mut prefix = format!("{}/", container["name"].as_str().unwrap_or_default());
             if container["name"] == self.component.name() {
                 flags.clone_from(&self.flags);
+                prefix.clear();
             }
-            let volumes = self.mounts(container);
             for (name, values) in &flags {
                 for value in values {
-                    files.extend(files_named_by(name, value, &volumes, certificates_dir));
+                    for mut file in files_named_by(name, value, &volumes, certificates_dir) {
+                        file.flag.insert_str(0, &prefix);
+                        files.push(file);
+                    }
                 }
             }
         }
         files
-    }
-
-    /// The files that it can't start without: the master's own certificates and kubeconfigs, and
-    /// what its flags name among the certificates or in a read-only volume.
-    pub fn needed_files(&self, certificates_dir: &Path) -> Vec<PathBuf> {
-        let named = self.named_files(certificates_dir).into_iter();
-        let shared =
-            named.filter(|it| it.volume.is_some() || it.path.starts_with(certificates_dir));
-        let values = self.flags.values().flatten().map(PathBuf::from);
-        let own = values.filter(|path| is_own(path, certificates_dir));
-        shared.map(|file| file.path).chain(own).collect()
-    }
-
-    /// The configuration files that must exist and must not be empty, wherever they are.
-    pub fn configuration_files(&self, certificates_dir: &Path) -> Vec<PathBuf> {
-        let volumes = self.mounts(self.container());
-        let values = CONFIGURATION_FLAGS
-            .iter()
-            .filter_map(|flag| self.flag(flag));
-        let files = values.filter_map(|path| on_host(Path::new(path), &volumes, certificates_dir));
-        files.map(|file| file.path).collect()
     }
 
     /// The configuration files that it can find only in its image, because no volume covers them.
@@ -141,17 +156,12 @@ impl ComponentPod {
     ) -> Option<PathBuf> {
         let found = if path.is_absolute() {
             let volumes = self.mounts(self.container());
-            on_host(&cleaned(path), &volumes, certificates_dir)?.path
+            let found = on_host("", &cleaned(path), &volumes, certificates_dir)?;
+            (found.provider != Provider::System).then_some(found.path)?
         } else {
             cleaned(&file.parent()?.join(path))
         };
         (!is_own(&found, certificates_dir)).then_some(found)
-    }
-
-    /// The files in the host's trust stores that its flags name.
-    pub fn trusted_files(&self) -> impl Iterator<Item = &Path> {
-        let paths = self.flags.values().flatten().map(Path::new);
-        paths.filter(|path| TRUST_STORES.iter().any(|store| path.starts_with(store)))
     }
 
     /// The directory on the host that has the cluster's CA.
@@ -181,8 +191,7 @@ impl ComponentPod {
     }
 }
 
-/// Follows the paths in a flag's value through the volumes to the host. The files that kubeadm
-/// makes for each master are left out.
+/// Follows the paths in a flag's value through the volumes to the host.
 pub(in crate::kubeadm) fn files_named_by(
     flag: &str,
     value: &str,
@@ -194,10 +203,8 @@ pub(in crate::kubeadm) fn files_named_by(
     }
     // Some flags take lists, such as CERT,KEY:NAME.
     let paths = value.split([',', ':']).map(Path::new);
-    let files = paths.filter_map(|path| on_host(path, volumes, certificates_dir));
-    files
-        .filter(|file| !is_own(&file.path, certificates_dir))
-        .collect()
+    let files = paths.filter_map(|path| on_host(flag, path, volumes, certificates_dir));
+    files.collect()
 }
 
 /// Removes `.` and `..` from a path without following links, as Kubernetes does.
@@ -213,27 +220,40 @@ fn cleaned(path: &Path) -> PathBuf {
     cleaned
 }
 
-fn on_host(in_pod: &Path, volumes: &[HostVolume], certificates_dir: &Path) -> Option<NamedFile> {
+fn on_host(
+    flag: &str,
+    in_pod: &Path,
+    volumes: &[HostVolume],
+    certificates_dir: &Path,
+) -> Option<NamedFile> {
+    let at = |path: PathBuf| NamedFile::at(flag, path, certificates_dir);
+    let of_system = |path: PathBuf| NamedFile {
+        provider: Provider::System,
+        ..at(path)
+    };
     let containing = volumes
         .iter()
         .filter_map(|volume| Some((volume, in_pod.strip_prefix(&volume.mount_path).ok()?)));
     let Some((volume, rest)) = containing.min_by_key(|(_, rest)| rest.components().count()) else {
-        return in_pod.starts_with(certificates_dir).then(|| NamedFile {
-            path: in_pod.to_owned(),
-            volume: None,
-        });
+        // kubeadm mounts these at their own paths, and a parsed pod no longer lists the trust stores.
+        if in_pod.starts_with(certificates_dir) || is_own(in_pod, certificates_dir) {
+            return Some(at(in_pod.to_owned()));
+        }
+        let is_in_store = TRUST_STORES.iter().any(|store| in_pod.starts_with(store));
+        return is_in_store.then(|| of_system(in_pod.to_owned()));
     };
+    // A volume may be the file itself.
+    let path = volume.path.components().chain(rest.components()).collect();
     if TRUST_STORES
         .iter()
         .any(|store| volume.path == Path::new(store))
     {
-        return None;
+        return Some(of_system(path));
     }
     let is_shared = volume.is_read_only && !certificates_dir.starts_with(&volume.path);
     Some(NamedFile {
-        // A volume may be the file itself.
-        path: volume.path.components().chain(rest.components()).collect(),
         volume: is_shared.then(|| volume.path.clone()),
+        ..at(path)
     })
 }
 

@@ -33,7 +33,7 @@ pub use adapt::{HostChange, NotAdaptable};
 pub use compare::Difference;
 pub use declared::DeclaredNames;
 pub(super) use files::files_named_by;
-pub use files::{HostVolume, NamedFile};
+pub use files::{CONFIGURATION_FLAGS, HostVolume, NamedFile, Provider};
 pub use flex_volumes::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
 
 /// The directories of trusted CAs that kubeadm mounts if the host has them. They differ between

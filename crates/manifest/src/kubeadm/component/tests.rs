@@ -205,7 +205,12 @@ fn what_exists_only_on_the_old_host_is_refused_by_name() {
 #[test]
 fn the_files_of_the_running_pod_are_shared_and_a_masters_own_are_not() {
     let pod = edited_apiserver();
-    let files = pod.named_files(Path::new(PKI)).into_iter();
+    let shared = |pod: &ComponentPod| {
+        let mut files = pod.named_files(Path::new(PKI));
+        files.retain(|file| file.provider == Provider::Cluster);
+        files
+    };
+    let files = shared(&pod).into_iter();
     let files: BTreeSet<_> = files.map(|file| file.path.display().to_string()).collect();
     insta::assert_snapshot!(Vec::from_iter(files).join("\n"), @r"
     /etc/audit/policy.yaml
@@ -222,7 +227,7 @@ fn the_files_of_the_running_pod_are_shared_and_a_masters_own_are_not() {
     );
     assert_eq!(pod.certificates_dir().unwrap(), Path::new(PKI));
     let scheduler = rendered(Component::Scheduler);
-    assert_eq!(scheduler.named_files(Path::new(PKI)), []);
+    assert_eq!(shared(&scheduler), []);
     assert_eq!(scheduler.host_volumes(Path::new(PKI)), []);
 }
 

@@ -189,7 +189,15 @@ pub fn ensure_has_keys(master: &NodeName, files: &SharedFiles) -> Result<(), Ref
         return Ok(());
     };
     let what = format!("{master} has no {}", path.display());
-    let fix = "masters can't join or leave without it: copy it there from another master";
+    let fix = match files.moved.get(path) {
+        Some(place) => format!(
+            "kubeadm looks for it only there: on {master}, make it a link to {}",
+            place.display()
+        ),
+        None => {
+            "masters can't join or leave without it: copy it there from another master".to_owned()
+        }
+    };
     Err(Refusal::new(RefusalId::SharedFileMissing, what, fix))
 }
 

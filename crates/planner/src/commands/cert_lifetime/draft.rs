@@ -109,8 +109,7 @@ impl<'a> Draft<'a> {
         for sentence in handovers {
             self.note(sentence);
         }
-        self.due
-            .retain(|key| self.observed.programs.contains_key(key));
+        self.leave_to_operator();
         for (node, (paths, edits)) in by_node {
             let keys = paths
                 .iter()
@@ -136,6 +135,26 @@ impl<'a> Draft<'a> {
                 .push(Step::new(&node, Action::ReplaceCertificates(step)));
         }
         Ok(())
+    }
+
+    /// Takes the programs that etcdha can't restart from those that are due.
+    fn leave_to_operator(&mut self) {
+        let observed = self.observed;
+        let (due, unknown): (BTreeSet<_>, _) = std::mem::take(&mut self.due)
+            .into_iter()
+            .partition(|key| observed.programs.contains_key(key));
+        self.due = due;
+        for key in unknown
+            .iter()
+            .filter(|key| observed.stored.other_pods.contains_key(key))
+        {
+            let (node, name) = key;
+            tracing::info!(%node, pod = name, "a pod reads a changed file, and is not restarted");
+            self.except(format!(
+                "The static pod {name} on {node} reads a file that changes. etcdha can't restart \
+                 it, so restart it yourself."
+            ));
+        }
     }
 
     /// Gives each leaf of the CA `old` in the wanted files a new key, and a certificate from `authority`

@@ -9,7 +9,7 @@ use etcdha_inventory::certificate_files::{
 use etcdha_model::{NodeName, Refusal, RefusalId, advice};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
-use etcdha_steps::{Action, KUBELET_CONF, Plan, SetClusterInfoCa, Step};
+use etcdha_steps::{Action, Plan, SetClusterInfoCa, Step};
 use jiff::{SignedDuration, Timestamp};
 
 use super::draft::{Draft, Successors, date};
@@ -172,7 +172,8 @@ impl Draft<'_> {
         let observed = self.observed;
         let files = observed.stored.files.iter().zip(&self.stored.files);
         let unmanaged = files.filter(|(old, new)| {
-            old.path == Path::new(KUBELET_CONF)
+            old.is_kubeconfig
+                && old.readers.contains(&KUBELET)
                 && old.chains != new.chains
                 && !observed.programs.contains_key(&(old.node.clone(), KUBELET))
         });
@@ -373,7 +374,12 @@ impl Draft<'_> {
         }
         self.restart_clients();
         self.publish_authority(was_abandoned);
-        if self.any_api().is_none() && observed.programs.keys().any(|(_, name)| *name != ETCD) {
+        if self.any_api().is_none()
+            && observed
+                .programs
+                .keys()
+                .any(|key| key.1 != ETCD && !observed.stored.other_pods.contains_key(key))
+        {
             self.except(
                 "No master has an admin.conf. Without --kubeconfig, Kubernetes is not verified, \
                  and cluster-info stays as it is.",
@@ -386,7 +392,14 @@ impl Draft<'_> {
     }
 
     fn publish_authority(&mut self, was_abandoned: bool) {
-        let ca = kubernetes_dir(self.request.spec).join("ca.crt");
+        let Some((node, api)) = self.any_api() else {
+            return;
+        };
+        let authorities = self.stored.signing_authorities.get(&node);
+        let ca = match authorities.and_then(|pairs| pairs.first()) {
+            Some([certificate, _]) => certificate.clone(),
+            None => kubernetes_dir(self.request.spec).join("ca.crt"),
+        };
         let is_changed = self
             .plan
             .steps
@@ -396,17 +409,14 @@ impl Draft<'_> {
                 // An issuer's renewal of the CA is put into ca.crt by hand, and spread from there.
                 Action::ReplaceCertificates(replace) => {
                     let is_kubeconfig = |path: &PathBuf| {
-                        path.extension()
-                            .is_some_and(|extension| extension == "conf")
+                        let mut files = self.stored.files.iter();
+                        files.any(|file| file.path == *path && file.is_kubeconfig)
                     };
                     replace.paths.contains(&ca)
                         || (replace.what == RENEW_CA && replace.paths.iter().any(is_kubeconfig))
                 }
                 action => matches!(action, Action::SetClusterInfoCa(_)),
             });
-        let Some((node, api)) = self.any_api() else {
-            return;
-        };
         if is_changed || was_abandoned || self.is_cluster_info_outdated(&node, &ca) {
             self.plan.steps.push(Step::new(
                 &node,

@@ -33,8 +33,25 @@ impl Draft<'_> {
         self.due.iter().any(|(_, program)| *program == name)
     }
 
-    /// Members and apiservers, in turn.
+    /// Members and apiservers in turn, and then the static pods that are not ours.
     pub(super) fn restart_servers(&mut self) -> Result<(), Stop> {
+        self.restart_members_and_apiservers()?;
+        self.restart_other_pods(|_| true, false);
+        Ok(())
+    }
+
+    /// One of them may hold the API's address, as kube-vip does, so they take turns.
+    fn restart_other_pods(&mut self, is_wanted: impl Fn(&NodeName) -> bool, in_place: bool) {
+        let pods = self.observed.stored.other_pods.keys();
+        for (node, name) in pods.filter(|(node, _)| is_wanted(node)) {
+            if let Some(restart) = self.restart(node, name, in_place) {
+                tracing::info!(%node, pod = name, in_place, "a pod reads a changed file, and restarts");
+                self.plan.steps.push(Step::new(node, restart));
+            }
+        }
+    }
+
+    fn restart_members_and_apiservers(&mut self) -> Result<(), Stop> {
         let was_rolling = self.earlier_steps().iter().any(|step| {
             matches!(
                 step.action,
@@ -151,6 +168,7 @@ impl Draft<'_> {
                 self.plan.steps.push(Step::new(node, restart));
                 waits.extend(self.wait_for(node, name));
             }
+            self.restart_other_pods(|on| on == node, false);
             self.plan
                 .steps
                 .extend(waits.into_iter().map(|action| Step::new(node, action)));
@@ -182,6 +200,7 @@ impl Draft<'_> {
                 self.push_parallel(node, action);
             }
         }
+        self.restart_other_pods(|node| nodes.contains(node), true);
         Ok(())
     }
 

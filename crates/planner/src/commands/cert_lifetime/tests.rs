@@ -3,8 +3,10 @@
 use etcdha_examples::{name, spec_of};
 use etcdha_inventory::Fact;
 use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD, kubernetes_dir};
+use etcdha_inventory::needed_files::OtherPod;
+use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{Refusal, RefusalId};
-use etcdha_steps::Action;
+use etcdha_steps::{Action, Starter};
 use jiff::SignedDuration;
 
 use super::renew::{Renewed, plan_all, plan_authorities};
@@ -243,4 +245,38 @@ fn cluster_info_gets_a_renewed_ca_although_nothing_else_is_left_to_do() {
     assert!(planned(Fact::Known(current)).plan.is_empty());
     let unknown = planned(Fact::Unreadable("no apiserver answers".to_owned()));
     assert!(unknown.plan.is_empty() && unknown.exceptions[0].contains("cluster-info"));
+}
+
+#[test]
+fn another_static_pod_restarts_for_a_renewed_file_or_is_named() {
+    let manifest = std::path::PathBuf::from("/etc/kubernetes/manifests/vip.yaml");
+    let planned = |is_seen_to_run: bool| {
+        let inventory = changed(|found| {
+            let key = (name(1), "kube-vip");
+            let files = found.stored.files.iter_mut();
+            for file in files.filter(|file| file.node == key.0) {
+                file.readers.push(key.1);
+            }
+            let pod = OtherPod {
+                manifest: manifest.clone(),
+                pod: StaticPod::parse(etcdha_examples::POD.as_bytes()).unwrap(),
+            };
+            found.stored.other_pods.insert(key.clone(), pod);
+            let mut program = found.programs[&(name(1), ETCD)].clone();
+            (program.starter, program.setup) = (Starter::Manifest(manifest.clone()), None);
+            found
+                .programs
+                .extend(is_seen_to_run.then_some((key, program)));
+        });
+        let validity = SignedDuration::from_hours(20 * 365 * 24);
+        let renewed = plan_authorities(&renewal(&inventory), Some(validity)).unwrap();
+        let restarts = renewed.plan.steps.iter().filter(|step| {
+            matches!(&step.action, Action::RestartProgram(it) if it.starter == Starter::Manifest(manifest.clone()))
+        });
+        (restarts.count(), renewed.exceptions)
+    };
+    assert_eq!(planned(true), (1, Vec::new()));
+    let (restarts, exceptions) = planned(false);
+    assert_eq!(restarts, 0);
+    assert!(exceptions[0].contains("kube-vip on m1"), "{exceptions:?}");
 }

@@ -46,6 +46,7 @@ pub(super) fn model<'a>(
     host: &SavedHost,
     read: &dyn Fn(&Path) -> Option<&'a [u8]>,
 ) -> Result<OldMaster, String> {
+    let read = |usual: &Path| read(host.place_of(usual));
     let text = |path: &str| read(Path::new(path)).map(file_text);
     let mut pods = Vec::new();
     for component in Component::ALL {

@@ -9,7 +9,9 @@ use std::sync::{Arc, LazyLock};
 use etcdha_examples::{inventory, name, setup_of, spec_of, view};
 use etcdha_formats::snapshot::saved_files::Origin;
 use etcdha_inventory::backup_files::{ETCD_MANIFEST, OpenedFiles};
-use etcdha_inventory::host_files::{HostFiles, NamedMemberFiles, Presence, lacking_files};
+use etcdha_inventory::host_files::{HostFiles, NamedMemberFiles, Presence};
+use etcdha_inventory::needed_files::NeededFiles;
+use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
 use etcdha_inventory::remains::{
     MasterRemains, MemberData, MemberRemains, Remains, RunningProgram, StartFiles,
 };
@@ -27,7 +29,7 @@ use super::master_files::{
     signer,
 };
 use crate::commands::restore::lost_files::{Phase, Repair, RepairRequest, paths_to_examine};
-use crate::loss::lost_files::{KUBECONFIGS, Losses, RepairScope};
+use crate::loss::lost_files::{Losses, RepairScope};
 use crate::simulator::Simulator;
 
 /// A healthy host. Its manifests are parsed only once.
@@ -157,7 +159,9 @@ impl World {
             .iter()
             .find(|pod| pod.component().name() == program)
         {
-            Some(pod) => lacking_files(std::slice::from_ref(pod), presence).unwrap(),
+            Some(pod) => NeededFiles::of_pods(std::slice::from_ref(pod))
+                .lost(|_| true, presence)
+                .unwrap(),
             None => NamedMemberFiles::of(&original.setup)
                 .lost(presence)
                 .unwrap()

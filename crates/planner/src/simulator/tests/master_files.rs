@@ -10,13 +10,13 @@ use etcdha_formats::snapshot::saved_files::{
 };
 use etcdha_inventory::backup_files::{ETCD_MANIFEST, KUBERNETES_SIGNER, OpenedFiles, signer_in};
 use etcdha_inventory::host_files::{FileFacts, HostFiles, Presence};
+use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{Sha256, hex};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CaRequest, CertificateKind, LeafRequest, issue_ca, issue_leaf, pem_encode};
 
 use super::certificates::clusters::{key, subject};
-use crate::loss::lost_files::KUBECONFIGS;
 
 pub(super) const PKI: &str = "/etc/kubernetes/pki";
 

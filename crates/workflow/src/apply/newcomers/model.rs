@@ -62,7 +62,7 @@ pub(super) async fn observe(
         model.nodes.insert(name.to_owned(), object);
     }
     read_host(&mut model, &node, facts, request.is_continued)?;
-    model.files = shared_files::list(spec, &node, &facts.kubeadm.config, &model.pods)?;
+    model.files = shared_files::list(spec, &node, &facts.kubeadm.config)?;
     masters::ensure_has_keys(&node.name, &model.files)?;
     for master in facts.masters().filter(|master| master.is_marked()) {
         let node = spec.node(&master.member);

@@ -11,14 +11,15 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
 use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, OpenedFiles, signer_in};
-use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir};
+use etcdha_inventory::host_files::NamedMemberFiles;
+use etcdha_inventory::needed_files::kubeadm::{APISERVER_CERTIFICATE, KUBECONFIGS};
+use etcdha_inventory::needed_files::{FileKind, NeededFile, NeededFiles};
 use etcdha_inventory::repairing::{MasterFiles, MemberProcess, MemberWithData, Repairing};
 use etcdha_inventory::{Fact, Inventory};
-use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{MemberSpec, NodeName, file_text};
 use etcdha_pki::RevocationList;
 use etcdha_pki::inspect::{certificates, first_certificate};
-use etcdha_planner::loss::lost_files::{ExternalMember, KUBECONFIGS, Losses, Master};
+use etcdha_planner::loss::lost_files::{ExternalMember, Losses, Master};
 use etcdha_planner::member_files::ca_in;
 use zeroize::Zeroizing;
 
@@ -29,7 +30,7 @@ use crate::hosts::etcd_setup::{find_process, read_setup};
 use crate::hosts::host_files::examine_with_processes;
 use crate::hosts::identity;
 use crate::hosts::kubelet::KUBELET_CERTIFICATE;
-use crate::snapshot::files::of_master;
+use crate::snapshot::files::{needed_by, of_master};
 
 pub(crate) fn observe(
     spec: &Cluster,
@@ -103,18 +104,27 @@ pub(crate) fn examine(
 }
 
 fn read_master(node: &Node, master: &Master) -> Result<MasterFiles, FileError> {
-    let apiserver = master
-        .pods
-        .iter()
-        .find(|pod| pod.component() == Component::Apiserver);
-    let listed = of_master(node, apiserver, master.etcd.as_ref())?;
+    let needed = needed_by(node, master.etcd.as_ref())?;
+    let listed = of_master(node, &needed, master.etcd.as_ref())?;
+    let may_be_secret = |file: &NeededFile| match file.kind {
+        FileKind::Authority | FileKind::Certificate => false,
+        FileKind::OfOtherPod => true,
+        ref kind => kind.is_credential(),
+    };
     let is_key = |path: &Path| {
+        let mut uses = needed
+            .list
+            .iter()
+            .filter(|file| file.path == path)
+            .peekable();
         listed.etcd_ca.as_ref().is_some_and(|[_, key]| key == path)
             || listed.peer_ca_key.as_deref() == Some(path)
+            || (uses.peek().is_some() && uses.all(may_be_secret))
     };
     let mut descriptions = BTreeMap::new();
     for file in &listed.files {
-        if file.purpose == FilePurpose::Model && !is_key(&file.path) {
+        let is_served = file.path == needed.list.place_of(APISERVER_CERTIFICATE);
+        if (file.purpose == FilePurpose::Model || is_served) && !is_key(&file.path) {
             descriptions.insert(
                 file.path.clone(),
                 node.read(&file.path)?.unwrap_or_default(),
@@ -127,18 +137,22 @@ fn read_master(node: &Node, master: &Master) -> Result<MasterFiles, FileError> {
     Ok(MasterFiles {
         listed,
         descriptions,
-        trusted_signers: trusted_signers(node, master)?,
+        trusted_signers: trusted_signers(node, master, &needed.list)?,
         kubelet_certificate: of_kubelet.and_then(|bytes| first_certificate(&bytes).ok()),
     })
 }
 
 /// Returns the CAs that a master trusts even if it has lost their keys or their files.
-fn trusted_signers(node: &Node, master: &Master) -> Result<Vec<(String, String)>, FileError> {
+fn trusted_signers(
+    node: &Node,
+    master: &Master,
+    needed: &NeededFiles,
+) -> Result<Vec<(String, String)>, FileError> {
     let mut signers = Vec::new();
-    for (_, path) in KUBECONFIGS {
-        let bytes = Zeroizing::new(node.read(Path::new(path))?.unwrap_or_default());
+    for (_, usual) in KUBECONFIGS {
+        let bytes = Zeroizing::new(node.read(&needed.place_of(usual))?.unwrap_or_default());
         let text = Zeroizing::new(file_text(&bytes));
-        if let Ok(kubeconfig) = Kubeconfig::parse(&text, &certificates_dir(&master.pods)) {
+        if let Ok(kubeconfig) = Kubeconfig::parse(&text, &needed.certificates_dir) {
             let signer = signer_in(kubeconfig.embedded_ca());
             signers.extend(signer.map(|it| (KUBERNETES_SIGNER.to_owned(), it)));
         }

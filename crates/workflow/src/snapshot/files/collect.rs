@@ -14,18 +14,19 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, parallel_map, program, stat, transfer};
 use etcdha_inventory::EtcdSetup;
-use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, signer_in};
+use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, saved_signers, signer_in};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::etcd::{MemberInfo, MemberView};
 use etcdha_model::{MemberSpec, PkiSpec, ServiceSpec, Sha256, bytes, hex};
 
-use super::host::{etcd_setup, of_master, of_member, pod_of};
+use super::host::{etcd_setup, needed_by, of_master, of_member};
 use super::place::has_local_address;
 use super::sign::{SigningCa, sign_with_each};
 use crate::Cluster;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
+use crate::hosts::static_pods::StaticPods;
 
 /// Where the files of a backup come from. Without a cluster, only this machine is read.
 #[derive(Clone, Debug, Default)]
@@ -65,14 +66,10 @@ impl Listed {
             .etcd_ca
             .clone()
             .map(|paths| (SavedFiles::ETCD_SIGNER, paths));
-        // A master's own certificate is in the directory of its CA.
-        let mut paths = self.host.files.iter().map(|file| &file.path);
-        let kubernetes = paths
-            .find(|path| path.ends_with("apiserver.crt"))
-            .map(|path| {
-                let paths = ["ca.crt", "ca.key"].map(|name| path.with_file_name(name));
-                (KUBERNETES_SIGNER, paths)
-            });
+        let mut signers = saved_signers(&self.host).into_iter();
+        let kubernetes = signers
+            .find(|(name, _)| *name == KUBERNETES_SIGNER)
+            .map(|(name, usual)| (name, usual.map(|it| self.host.place_of(&it).to_owned())));
         etcd.into_iter()
             .chain(kubernetes)
             .filter_map(|(name, [certificate, key])| {
@@ -313,12 +310,16 @@ fn list_host(
         is_listed(&|member| has_url(urls, member) || setup.value("name") == Some(&member.name))
     };
     let setup = etcd_setup(node, unit)?.filter(is_member);
-    let apiserver = pod_of(node, Component::Apiserver)?.ok().filter(|pod| {
+    let pods = StaticPods::read(node)?;
+    let apiserver = pods.component(Component::Apiserver).filter(|pod| {
         let servers = pod.flag("etcd-servers").unwrap_or_default();
         setup.is_some() || is_listed(&|member| has_url(servers, member))
     });
     let (origin, host) = match (apiserver, setup) {
-        (Some(pod), setup) => (Origin::Master, of_master(node, Some(&pod), setup.as_ref())?),
+        (Some(_), setup) => {
+            let needed = needed_by(node, setup.as_ref())?;
+            (Origin::Master, of_master(node, &needed, setup.as_ref())?)
+        }
         (None, Some(setup)) => (Origin::Etcd, of_member(node, &setup)?),
         (None, None) => return Ok(None),
     };

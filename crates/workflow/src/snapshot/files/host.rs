@@ -1,7 +1,7 @@
 //! Lists what a backup needs of one host. Nothing is encrypted here.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::Path;
 
 use etcdha_engine::is_lost;
 use etcdha_formats::snapshot::saved_files::{
@@ -10,11 +10,10 @@ use etcdha_formats::snapshot::saved_files::{
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
-use etcdha_inventory::backup_files::{
-    ETCD_MANIFEST, KUBELET_CONFIG, KUBELET_EXTRA_FLAGS, KUBELET_FLAGS, KUBELET_INSTANCE_CONFIG,
-    SIGNERS, is_foreign_manifest, signer_in,
-};
-use etcdha_inventory::nodes::SharedFiles;
+use etcdha_inventory::backup_files::{ETCD_MANIFEST, SIGNERS, is_foreign_manifest, signer_in};
+use etcdha_inventory::certificate_files::ETCD;
+use etcdha_inventory::needed_files::kubeadm::APISERVER_CERTIFICATE;
+use etcdha_inventory::needed_files::{FileKind, NeededFile, NeededFiles, Sharing};
 use etcdha_inventory::restoring::FoundEncryption;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::EtcdService;
@@ -23,17 +22,10 @@ use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
 use etcdha_pki::{RevocationList, key_beside};
 
 use crate::certs::retired;
-use crate::hosts::pod_files::{add_pod, files_below, lacking_files};
+use crate::hosts::files::if_readable;
+use crate::hosts::host_files::presence;
+use crate::hosts::needed_files::{self, NodeFiles, files_below, is_small_file, shared_files};
 use crate::hosts::{encryption, etcd_service, kubelet};
-
-/// The files of a master's kubelet.
-const KUBELET_FILES: [&str; 5] = [
-    KUBELET_CONFIG,
-    KUBELET_INSTANCE_CONFIG,
-    KUBELET_FLAGS,
-    KUBELET_EXTRA_FLAGS[0],
-    KUBELET_EXTRA_FLAGS[1],
-];
 
 /// The files that have been listed so far.
 struct Listing<'a> {
@@ -169,10 +161,11 @@ pub(crate) fn signers_of(
     node: &Node,
     apiserver: Option<&ComponentPod>,
 ) -> Result<BTreeMap<String, String>, FileError> {
-    let pki = certificates_dir(apiserver);
+    let mut list = NeededFiles::of_pods(apiserver.cloned().as_slice());
+    list.find_moved(|path| stat::exists(node.path(path)))?;
     let mut signers = BTreeMap::new();
     for (name, public, _) in SIGNERS {
-        let public = pki.join(public);
+        let public = list.place_of(public);
         let signer = match signer_in(node.read(&public)?.as_deref()) {
             Some(signer) => Some(signer),
             None if is_lost(node, &public)? => None,
@@ -181,11 +174,6 @@ pub(crate) fn signers_of(
         signers.extend(signer.map(|signer| (name.to_owned(), signer)));
     }
     Ok(signers)
-}
-
-fn certificates_dir(apiserver: Option<&ComponentPod>) -> PathBuf {
-    let named = apiserver.and_then(ComponentPod::certificates_dir);
-    named.unwrap_or_else(|| PkiSpec::KUBEADM_DIR.into())
 }
 
 /// Reads the etcd member of a host, which is kubeadm's pod or else the service with this unit.
@@ -207,27 +195,20 @@ pub(super) fn of_member(node: &Node, setup: &EtcdSetup) -> Result<SavedHost, Fil
     Ok(listing.host)
 }
 
-/// Reads the pod of a component. The error says what is wrong with its manifest.
-pub(super) fn pod_of(
-    node: &Node,
-    component: Component,
-) -> Result<Result<ComponentPod, String>, FileError> {
-    let path = component.manifest();
-    Ok(match node.read(Path::new(&path))? {
-        Some(bytes) => ComponentPod::parse(component, &bytes)
-            .map_err(|error| format!("a {path} that etcdha can read ({error})")),
-        None => Err(path),
-    })
+/// Reads the list of a master's files. `stacked` is its own etcd member, if it has one.
+pub(crate) fn needed_by(node: &Node, stacked: Option<&EtcdSetup>) -> Result<NodeFiles, FileError> {
+    needed_files::read(node, stacked, PkiSpec::KUBEADM_DIR.as_ref())
 }
 
-/// Lists the files of a master. `stacked` is its own etcd member, if it has one.
+/// Picks the files of a master that a backup needs.
 pub(crate) fn of_master(
     node: &Node,
-    apiserver: Option<&ComponentPod>,
+    needed: &NodeFiles,
     stacked: Option<&EtcdSetup>,
 ) -> Result<SavedHost, FileError> {
     let mut listing = Listing::new(node);
-    let pki = certificates_dir(apiserver);
+    let (list, apiserver) = (&needed.list, needed.pods.component(Component::Apiserver));
+    listing.host.moved.clone_from(&list.moved);
     let kubelet_name = kubelet::observe(node)?.node_name;
     listing.host.name = kubelet_name.unwrap_or_else(|| node.name.to_string());
     let advertised = apiserver.and_then(|pod| pod.flag("advertise-address"));
@@ -236,45 +217,79 @@ pub(crate) fn of_master(
     let release = release.and_then(KubernetesVersion::from_image);
     listing.host.kubernetes_version = release.map(|it| it.to_string());
     for (_, public, private) in SIGNERS {
-        listing.require(&pki.join(public), FilePurpose::Shared)?;
-        listing.require(&pki.join(private), FilePurpose::Shared)?;
+        listing.require(&list.place_of(public), FilePurpose::Shared)?;
+        listing.require(&list.place_of(private), FilePurpose::Shared)?;
     }
-    for path in retired::cross_files(node, &pki)? {
+    for path in retired::cross_files(node, &list.certificates_dir)? {
         listing.add(&path, FilePurpose::Shared)?;
     }
     listing.host.signers = signers_of(node, apiserver)?;
     if let Some(setup) = stacked {
         listing.add_member(setup)?;
     }
-    // The names in this certificate are those by which clients reach the API.
-    listing.add(&pki.join("apiserver.crt"), FilePurpose::Model)?;
-    for path in KUBELET_FILES {
-        listing.add(Path::new(path), FilePurpose::Model)?;
+    // The names in this certificate are those by which clients reach the API. At another path, it is
+    // among the shared files.
+    let served = list.certificates_dir.join(APISERVER_CERTIFICATE);
+    if !list.moved.contains_key(&served) {
+        listing.add(&served, FilePurpose::Model)?;
     }
-    add_pods(&mut listing, &pki)?;
+    // A file that another program shares with other masters has to be put back.
+    let is_own = |file: &&NeededFile| {
+        let mut uses = list.iter().filter(|other| other.path == file.path);
+        uses.all(|other| other.usage.sharing == Sharing::Own)
+    };
+    let (of_other_pods, own): (Vec<_>, Vec<_>) = list
+        .iter()
+        .filter(is_own)
+        .partition(|file| file.kind == FileKind::OfOtherPod);
+    for file in own {
+        listing.add(&file.path, FilePurpose::Model)?;
+    }
+    add_pods(&mut listing, needed)?;
     // The API may depend on these, as on a KMS plugin or on the pod that holds its address.
-    for name in node.manifests(Path::new(MANIFEST_DIR))? {
-        if is_foreign_manifest(&name) {
-            listing.add(&Path::new(MANIFEST_DIR).join(name), FilePurpose::Model)?;
+    for name in needed
+        .pods
+        .names
+        .iter()
+        .filter(|it| is_foreign_manifest(it))
+    {
+        listing.add(&Path::new(MANIFEST_DIR).join(name), FilePurpose::Model)?;
+    }
+    add_encryption(&mut listing, &needed.pods.path_of(Component::Apiserver))?;
+    // A rebuild does without their files, so one that can't be saved must not make the backup incomplete.
+    for NeededFile { path, .. } in of_other_pods {
+        if is_small_file(node, path)? && if_readable(program::digest(node.path(path)))?.is_some() {
+            listing.add(path, FilePurpose::Model)?;
         }
     }
-    add_encryption(&mut listing)?;
     Ok(listing.host)
 }
 
-fn add_pods(listing: &mut Listing<'_>, pki: &Path) -> Result<(), FileError> {
-    let (node, mut shared) = (listing.node, SharedFiles::default());
-    let mut pods = Vec::new();
+/// Says what is wrong with the manifest of a component that has no usable pod.
+fn lacking_manifest(node: &Node, component: Component, path: &Path) -> Result<String, FileError> {
+    let error = node
+        .read(path)?
+        .and_then(|bytes| ComponentPod::parse(component, &bytes).err());
+    Ok(match error {
+        Some(error) => format!("a {} that etcdha can read ({error})", path.display()),
+        None => path.display().to_string(),
+    })
+}
+
+fn add_pods(listing: &mut Listing<'_>, needed: &NodeFiles) -> Result<(), FileError> {
+    let node = listing.node;
     for component in Component::ALL {
-        match pod_of(node, component)? {
-            Ok(pod) => {
-                listing.add(Path::new(&component.manifest()), FilePurpose::Model)?;
-                add_pod(&mut shared, node, &pod, pki)?;
-                pods.push(pod);
-            }
-            Err(lacking) => listing.host.missing.push(lacking),
+        let (usual, path) = (component.manifest(), needed.pods.path_of(component));
+        if needed.pods.component(component).is_none() {
+            listing
+                .host
+                .missing
+                .push(lacking_manifest(node, component, &path)?);
+        } else if listing.add(&path, FilePurpose::Model)? && path != Path::new(&usual) {
+            listing.host.moved.insert(usual.into(), path);
         }
     }
+    let shared = shared_files(node, needed)?;
     for (path, digest) in &shared.files {
         let purpose = match digest {
             Some(_) => FilePurpose::Shared,
@@ -287,22 +302,30 @@ fn add_pods(listing: &mut Listing<'_>, pki: &Path) -> Result<(), FileError> {
     for volume in volumes.filter(|it| it.is_read_only && !it.path.starts_with("/usr")) {
         listing.add(&volume.path, FilePurpose::Default)?;
         for path in files_below(node, &volume.path)? {
-            listing.add(&path, FilePurpose::Default)?;
+            if !is_members_own(&needed.list, &path) {
+                listing.add(&path, FilePurpose::Default)?;
+            }
         }
     }
     // A program that has read a file keeps running after that is lost.
-    let named = pods.iter().flat_map(|pod| pod.named_files(pki));
-    let named: BTreeSet<PathBuf> = named.map(|file| file.path).collect();
-    for path in lacking_files(node, &pods)?.intersection(&named) {
-        listing.lack(path, None);
+    let is_shared = |file: &NeededFile| file.usage.sharing == Sharing::Same && file.program != ETCD;
+    for path in needed.list.lost(is_shared, |path| presence(node, path))? {
+        listing.lack(&path, None);
     }
     listing.host.sockets = shared.sockets.into_iter().collect();
     Ok(())
 }
 
-fn add_encryption(listing: &mut Listing<'_>) -> Result<(), FileError> {
-    let manifest = Component::Apiserver.manifest();
-    let manifest = listing.node.read(Path::new(&manifest))?.unwrap_or_default();
+/// A member's certificates name its host, so a rebuild issues new ones and must not find the old ones.
+fn is_members_own(list: &NeededFiles, path: &Path) -> bool {
+    let mut of_member = list.read_by(ETCD);
+    of_member.any(|file| {
+        file.path == path && matches!(file.kind, FileKind::Certificate | FileKind::PrivateKey(_))
+    })
+}
+
+fn add_encryption(listing: &mut Listing<'_>, manifest: &Path) -> Result<(), FileError> {
+    let manifest = listing.node.read(manifest)?.unwrap_or_default();
     match encryption::find(listing.node, &file_text(&manifest))? {
         FoundEncryption::None => {}
         FoundEncryption::Config(path, config) => {
@@ -355,7 +378,7 @@ mod tests {
             write(&in_pki(private), "private");
         }
         let missing = || {
-            let host = of_master(&node, None, None).unwrap();
+            let host = of_master(&node, &needed_by(&node, None).unwrap(), None).unwrap();
             let paths = host
                 .missing_files
                 .iter()

@@ -17,6 +17,6 @@ pub use collect::{FileSources, collect, trust_in_use};
 pub use earlier::{open_earlier, open_last_complete};
 pub use etcdha_formats::snapshot::{Survival, survival};
 pub use extract::{EXTRACTED_SNAPSHOT, ensure_new, extract};
-pub(crate) use host::{of_master, signers_of};
+pub(crate) use host::{needed_by, of_master, signers_of};
 pub use open::open;
 pub use place::{is_elsewhere, outlives_host};

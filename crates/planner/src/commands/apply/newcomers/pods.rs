@@ -254,7 +254,14 @@ fn dependencies(model: &Model) -> Vec<String> {
         }
     }
     if !model.other_manifests.is_empty() {
-        let files = some_of(model.other_manifests.iter().map(String::as_str));
+        let mut files = some_of(model.other_manifests.iter().map(String::as_str));
+        let read = &model.files.of_other_pods;
+        if !read.is_empty() {
+            files += &format!(
+                ", with {}",
+                some_of(read.iter().filter_map(|it| it.to_str()))
+            );
+        }
         warnings.push(format!(
             "{name} has more static pods, which are not copied: {files}. If the API needs one, set it up on the new masters."
         ));

@@ -5,10 +5,11 @@ use std::path::Path;
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::certificate_files::{
-    APISERVER, CertificateFile, CertificateUse, KUBELET, kubernetes_dir,
+    APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateUse, KUBELET, kubernetes_dir,
 };
 use etcdha_inventory::keys::{KeyFacts, MasterKeys};
 use etcdha_inventory::matching::is_node_of;
+use etcdha_inventory::needed_files::NeededFiles;
 use etcdha_inventory::restoring::FoundEncryption;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{ClusterSpec, Fix, Refusal, RefusalId, advice, some_of};
@@ -25,67 +26,25 @@ use crate::request::{CertificateRequest, Key, KeyChoice, Query, WorkflowRequest}
 use crate::rolling::member_unhealthy;
 
 /// The flags that must name kubeadm's files, because those are the ones that are replaced.
-const FLAGS: [(Key, Component, &str, &str); 11] = [
-    (Key::Ca, Component::Apiserver, "client-ca-file", "ca.crt"),
-    (
-        Key::Ca,
-        Component::Apiserver,
-        "tls-cert-file",
-        "apiserver.crt",
-    ),
-    (
-        Key::Ca,
-        Component::Apiserver,
-        "kubelet-client-certificate",
-        "apiserver-kubelet-client.crt",
-    ),
-    (
-        Key::Ca,
-        Component::ControllerManager,
-        "root-ca-file",
-        "ca.crt",
-    ),
-    (
-        Key::Ca,
-        Component::ControllerManager,
-        "cluster-signing-key-file",
-        "ca.key",
-    ),
-    (
-        Key::Ca,
-        Component::ControllerManager,
-        "client-ca-file",
-        "ca.crt",
-    ),
-    (
-        Key::FrontProxyCa,
-        Component::Apiserver,
-        "requestheader-client-ca-file",
-        "front-proxy-ca.crt",
-    ),
-    (
-        Key::FrontProxyCa,
-        Component::Apiserver,
-        "proxy-client-cert-file",
-        "front-proxy-client.crt",
-    ),
+const FLAGS: [(Key, &str, &str); 11] = [
+    (Key::Ca, APISERVER, "client-ca-file"),
+    (Key::Ca, APISERVER, "tls-cert-file"),
+    (Key::Ca, APISERVER, "kubelet-client-certificate"),
+    (Key::Ca, CONTROLLER_MANAGER, "root-ca-file"),
+    (Key::Ca, CONTROLLER_MANAGER, "cluster-signing-key-file"),
+    (Key::Ca, CONTROLLER_MANAGER, "client-ca-file"),
+    (Key::FrontProxyCa, APISERVER, "requestheader-client-ca-file"),
+    (Key::FrontProxyCa, APISERVER, "proxy-client-cert-file"),
+    (Key::ServiceAccounts, APISERVER, "service-account-key-file"),
     (
         Key::ServiceAccounts,
-        Component::Apiserver,
-        "service-account-key-file",
-        "sa.pub",
-    ),
-    (
-        Key::ServiceAccounts,
-        Component::Apiserver,
+        APISERVER,
         "service-account-signing-key-file",
-        "sa.key",
     ),
     (
         Key::ServiceAccounts,
-        Component::ControllerManager,
+        CONTROLLER_MANAGER,
         "service-account-private-key-file",
-        "sa.key",
     ),
 ];
 
@@ -214,17 +173,36 @@ fn ensure_masters(
             let fix = advice!("repair it first: {} looks for the cause", Query::Doctor);
             return Err(Refusal::new(RefusalId::KeyNotRotatable, what, fix));
         }
-        for (key, component, flag, file) in FLAGS.into_iter().filter(|(key, ..)| keys.contains(key))
-        {
-            let expected = directory.join(file);
-            let pod = master.pods.iter().find(|pod| pod.component() == component);
+        ensure_usual_paths(master, &directory, keys)?;
+    }
+    Ok(())
+}
+
+fn ensure_usual_paths(
+    master: &MasterKeys,
+    directory: &Path,
+    keys: &BTreeSet<Key>,
+) -> Result<(), Refusal> {
+    let mut needed = NeededFiles::new(directory.to_owned());
+    master.pods.iter().for_each(|pod| needed.add_component(pod));
+    for (key, program, flag) in FLAGS.into_iter().filter(|(key, ..)| keys.contains(key)) {
+        let usual = needed.usual_paths(program).into_iter();
+        for (_, expected) in usual.filter(|(setting, _)| *setting == flag) {
+            let named = needed
+                .named_by(program, flag)
+                .filter(|it| !it.usage.is_assumed);
+            let paths = Vec::from_iter(named.map(|file| &file.path));
+            // A value that leads to no file on the host is not in the list.
+            let pod = master
+                .pods
+                .iter()
+                .find(|pod| pod.component().name() == program);
             let values = pod.and_then(|pod| pod.flags().get(flag));
-            if values.is_none_or(|values| values.iter().any(|value| Path::new(value) != expected)) {
-                let why = format!(
-                    "--{flag} of {} on {name} does not name {} alone",
-                    component.name(),
-                    expected.display()
-                );
+            if values.map(Vec::len) != Some(paths.len()) || paths.iter().any(|it| **it != expected)
+            {
+                let (node, expected) = (&master.name, expected.display());
+                tracing::info!(%node, program, flag, ?paths, "a key is not where kubeadm keeps it");
+                let why = format!("--{flag} of {program} on {node} does not name {expected} alone");
                 return Err(not_rotatable(key, why, OTHER_KEYS));
             }
         }

@@ -280,11 +280,6 @@ impl Planner<'_> {
     /// apiservers must present their new certificates first.
     fn replace_leaves(&mut self) -> Result<(), Refusal> {
         let is_served = |file: &CertificateFile| !file.servers.is_empty();
-        let is_kubeconfig = |file: &CertificateFile| {
-            file.path
-                .extension()
-                .is_some_and(|extension| extension == "conf")
-        };
         for (key, ca) in &self.rotation.authorities {
             let what = "put in new keys and certificates";
             self.draft
@@ -298,7 +293,7 @@ impl Planner<'_> {
             self.draft
                 .replace_leaves(what, &ca.old, &ca.authority, &ca.cross, |_| true)?;
             self.draft.edit("trust only the new CA", |file, bundle| {
-                if is_kubeconfig(file) {
+                if file.is_kubeconfig {
                     replace_ca(bundle, &ca.old, &ca.new);
                 }
                 Ok(())

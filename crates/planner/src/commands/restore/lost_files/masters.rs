@@ -5,10 +5,14 @@ use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::saved_files::Origin;
 use etcdha_inventory::backup_files::ETCD_MANIFEST;
-use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir, lacking_files};
+use etcdha_inventory::host_files::NamedMemberFiles;
+use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
+use etcdha_inventory::needed_files::{NeededFiles, Sharing};
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, counted, file_text};
+use etcdha_pki::CertificateKind;
 use etcdha_steps::{
     Action, CopyFromMaster, InitFiles, KUBEADM_LEAVES, KUBELET_CONF, KubeadmWrite, PutFiles, Step,
     Transient,
@@ -21,7 +25,8 @@ use crate::commands::restore::disk::{Disk, to_put, write_manifest};
 use crate::commands::restore::old_master;
 use crate::guards::known::not_collected;
 use crate::guards::next_start::ensure_restart_keeps_members;
-use crate::loss::lost_files::{KUBECONFIGS, Master};
+use crate::loss::lost_files::Master;
+use crate::member_files::{ca_in, pair_in};
 
 /// The flags that name the files with which an apiserver reaches etcd.
 const ETCD_CLIENT_FLAGS: [&str; 3] = ["etcd-cafile", "etcd-certfile", "etcd-keyfile"];
@@ -77,7 +82,8 @@ fn saved_manifest(
 ) -> Option<String> {
     let backup = sources.backup.as_ref();
     let backup = backup.filter(|_| source.is_backup_of(&master.member))?;
-    backup.read(Origin::Master, path).map(file_text)
+    let place = source.host.place_of(Path::new(path));
+    backup.read(Origin::Master, place).map(file_text)
 }
 
 /// What a master lacks now, by who makes it.
@@ -95,11 +101,25 @@ struct Lacking {
 
 fn lacking(repair: &Repair, master: &Master, disk: &Disk<'_>) -> Result<Lacking, Refusal> {
     let pods = repair.sources.pods_of(master)?;
+    let needed = NeededFiles::of_pods(&pods);
     let mut found = Lacking {
-        pki: certificates_dir(&pods),
-        shared: lacking_files(&pods, |path| disk.presence(path))?,
+        pki: needed.certificates_dir.clone(),
+        shared: needed.lost(|_| true, |path| disk.presence(path))?,
         ..Lacking::default()
     };
+    if let (Some(setup), _) = member_of(&repair.request.spec, &repair.sources, master)? {
+        let NamedMemberFiles { issued, others } =
+            NamedMemberFiles::of(&setup).lost(|path| disk.presence(path))?;
+        found.shared.extend(&others - &issued);
+        found.of_etcd = issued;
+    }
+    // Only the host knows what its kubelet and its kubeconfigs name.
+    for path in master.lost_files.difference(&found.of_etcd) {
+        let is_of_pod = needed.iter().any(|it| it.path == *path && it.is_required());
+        if !is_of_pod && !disk.has_content(path)? {
+            found.shared.insert(path.clone());
+        }
+    }
     for leaf in KUBEADM_LEAVES {
         let pair = ["crt", "key"].map(|it| found.pki.join(leaf.0).with_extension(it));
         if pair.map(|path| found.shared.remove(&path)).contains(&true) {
@@ -108,23 +128,28 @@ fn lacking(repair: &Repair, master: &Master, disk: &Disk<'_>) -> Result<Lacking,
     }
     for kubeconfig in KUBECONFIGS {
         let path = Path::new(kubeconfig.1);
-        let is_needed = found.shared.remove(path) || master.lost_files.contains(path);
-        if is_needed && disk.presence(path)?.is_lost(path) {
+        if found.shared.remove(path) && disk.presence(path)?.is_lost(path) {
             found.kubeconfigs.push(kubeconfig);
         }
     }
-    for path in pods
-        .iter()
-        .flat_map(|pod| ETCD_CLIENT_FLAGS.map(|it| pod.flag(it)))
-        .flatten()
-    {
-        found.of_etcd.extend(found.shared.take(Path::new(path)));
-    }
-    if let (Some(setup), _) = member_of(&repair.request.spec, &repair.sources, master)? {
-        let NamedMemberFiles { issued, others } =
-            NamedMemberFiles::of(&setup).lost(|path| disk.presence(path))?;
-        found.shared.extend(&others - &issued);
-        found.of_etcd.extend(issued);
+    let (spec, directory) = (&repair.request.spec, &repair.request.spec.pki.host_dir);
+    let client = pair_in(
+        directory,
+        spec,
+        &master.member,
+        CertificateKind::ApiserverEtcdClient,
+    );
+    let declared = [ca_in(directory, spec), client.cert, client.key];
+    for flag in ETCD_CLIENT_FLAGS {
+        for file in needed.named_by(Component::Apiserver.name(), flag) {
+            // `certs gen` writes only where the cluster file says. Any other file needs a copy.
+            if file.usage.sharing == Sharing::Issued
+                || declared.contains(&file.path)
+                || found.of_etcd.contains(&file.path)
+            {
+                found.of_etcd.extend(found.shared.take(&file.path));
+            }
+        }
     }
     Ok(found)
 }
@@ -156,7 +181,7 @@ pub(super) fn shared_files(
         if disk.has_content(path)? {
             continue;
         }
-        match sources.of_file(name, &disk, path)? {
+        match sources.of_file(&master.member, &disk, path)? {
             Some(source) => drop(chosen.insert(path.clone(), source)),
             None if wanted.contains(path) && !needed.contains(path) => {}
             None => return Err(sources.lacking(master, &path.display().to_string())),

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use etcdha_formats::snapshot::saved_files::FilePurpose;
 use etcdha_inventory::backup_files::ETCD_MANIFEST;
 use etcdha_inventory::host_files::{NamedMemberFiles, certificates_dir};
+use etcdha_inventory::needed_files::NeededFiles;
+use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
 use etcdha_inventory::repairing::Repairing;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{NodeName, Refusal};
@@ -14,7 +16,7 @@ use etcdha_steps::KUBEADM_LEAVES;
 
 use super::sources::Sources;
 use super::{RepairRequest, masters};
-use crate::loss::lost_files::{KUBECONFIGS, Master};
+use crate::loss::lost_files::Master;
 
 /// Returns the paths to examine on each host.
 ///
@@ -63,10 +65,10 @@ fn of_master(
     let mut paths = BTreeSet::from([PathBuf::from(ETCD_MANIFEST)]);
     paths.extend(Component::ALL.map(|component| component.manifest().into()));
     paths.extend(KUBECONFIGS.map(|(_, path)| path.into()));
-    for pod in &pods {
-        paths.extend(pod.needed_files(&pki));
-        paths.extend(pod.configuration_files(&pki));
-    }
+    let needed = NeededFiles::of_pods(&pods);
+    let required = needed.iter().filter(|file| file.is_required());
+    paths.extend(required.map(|file| file.path.clone()));
+    paths.extend(master.lost_files.iter().cloned());
     for (_, ca) in KUBEADM_LEAVES {
         paths.extend(["crt", "key"].map(|ending| pki.join(ca).with_extension(ending)));
     }

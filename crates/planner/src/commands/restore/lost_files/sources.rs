@@ -180,7 +180,8 @@ impl Sources {
         let known: Vec<_> = known.map(|(_, signer)| signer).collect();
         let is_same = if known.is_empty() {
             let pods = source.model.as_ref().map_or(&[][..], |model| &model.pods);
-            let ca = backup.read(Origin::Master, certificates_dir(pods).join("ca.crt"));
+            let usual = certificates_dir(pods).join("ca.crt");
+            let ca = backup.read(Origin::Master, source.host.place_of(&usual));
             let ca = certificates(ca.unwrap_or_default()).unwrap_or_default();
             let own = self.kubelet_certificates.get(master);
             own.is_some_and(|own| own.is_trusted_by(&ca, &[]))
@@ -196,21 +197,25 @@ impl Sources {
         Err(Refusal::new(RefusalId::SharedFileDiffers, what, fix))
     }
 
-    /// Returns the best source of a shared file.
+    /// Returns the best source of a file that nothing can issue again.
     ///
     /// # Errors
     /// That source has other CAs or keys than the masters.
     pub(super) fn of_file(
         &self,
-        master: &NodeName,
+        member: &MemberSpec,
         disk: &Disk<'_>,
         path: &Path,
     ) -> Result<Option<&Source>, Refusal> {
+        let master = &member.name;
+        // A file that describes a host, such as its kubelet's certificate, is right only there.
+        let is_own =
+            |source: &Source| source.is_backup_of(member) && source.host.file(path).is_some();
         let mut others = self
             .all
             .iter()
             .filter(|it| it.master.as_ref() != Some(master));
-        let Some(source) = others.find(|it| it.shares(path)) else {
+        let Some(source) = others.find(|it| it.shares(path) || is_own(it)) else {
             return Ok(None);
         };
         self.ensure_same_cluster(source, master)?;

@@ -5,12 +5,15 @@ use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::saved_files::{FilePurpose, Missing, Origin};
 use etcdha_inventory::backup_files::{
-    KUBERNETES_SIGNER, OpenedFiles, is_foreign_manifest, is_signers_file, signers_in, unusable_keys,
+    KUBERNETES_SIGNER, OpenedFile, OpenedFiles, is_foreign_manifest, is_signers_file,
+    saved_signers, signers_in, unusable_keys,
 };
+use etcdha_inventory::needed_files::OtherPod;
 use etcdha_inventory::rebuilding::Rebuilding;
 use etcdha_inventory::repairing::CaFile;
 use etcdha_inventory::restoring::ObservedSnapshot;
 use etcdha_inventory::{Inventory, MANIFEST_DIR};
+use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{
     ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, advice, counted, some_of,
 };
@@ -37,12 +40,16 @@ pub(super) fn ensure_complete(
         Origin::Etcd => spec.etcd_members().next(),
         Origin::Operator => None,
     };
+    let is_of_signer = |origin, path: &Path| {
+        let host = backup.saved.host(origin);
+        host.is_some_and(|host| is_signers_file(host, path))
+    };
     let (mut missing, mut to_supply) = (unusable_keys(backup), Vec::new());
     for entry in backup.saved.missing(encryption_keys) {
         match &entry {
             // Whether that key is needed depends on today's cluster file: see `member_files`.
             Missing::PeerCaKey => continue,
-            Missing::File(origin, file) if !is_signers_file(&file.path) => {
+            Missing::File(origin, file) if !is_of_signer(*origin, &file.path) => {
                 if let Some(first) = first_host(*origin) {
                     let disk = Disk::of(inventory, &first.name)?;
                     if disk.has_content(&file.path)? {
@@ -164,9 +171,27 @@ pub(super) fn of_first_master(
             files.push(to_put(file.path, file.mode, file.contents));
         }
     }
+    for (usual, file) in moved_signers(backup) {
+        files.push(to_put(&usual, file.mode, file.contents));
+    }
     disk.put(files, |count| {
         format!("{} of the backup", counted(count, "file"))
     })
+}
+
+/// Returns the signing keys and their certificates that the old master did not have where kubeadm looks
+/// for them, each with that path. Without a copy there, kubeadm would make new ones.
+pub(super) fn moved_signers(backup: &OpenedFiles) -> Vec<(PathBuf, OpenedFile<'_>)> {
+    let Some(host) = backup.saved.host(Origin::Master) else {
+        return Vec::new();
+    };
+    let halves = saved_signers(host).into_iter().flat_map(|(_, usual)| usual);
+    let moved = halves.filter_map(|usual| {
+        let place = host.moved.get(&usual)?;
+        let file = backup.of(Origin::Master).find(|file| file.path == place)?;
+        Some((usual, file))
+    });
+    moved.collect()
 }
 
 pub(super) fn of_etcd_ca(
@@ -188,9 +213,41 @@ pub(super) fn of_etcd_ca(
 /// Returns the warning for the old master's further static pods, if it had any. They name addresses
 /// and network interfaces that etcdha can't adapt.
 pub(super) fn foreign_pods(backup: &OpenedFiles) -> Option<String> {
-    let paths = backup.of(Origin::Master).map(|file| file.path);
-    let names = paths.filter_map(|path| path.strip_prefix(MANIFEST_DIR).ok()?.to_str());
-    let names = some_of(names.filter(|name| is_foreign_manifest(name)));
+    let host = backup.saved.host(Origin::Master)?;
+    let (mut names, mut read) = (Vec::new(), BTreeSet::new());
+    for file in backup.of(Origin::Master) {
+        let name = file
+            .path
+            .strip_prefix(MANIFEST_DIR)
+            .ok()
+            .and_then(Path::to_str);
+        let is_component = host.moved.values().any(|place| place == file.path);
+        let Some(name) = name.filter(|name| is_foreign_manifest(name) && !is_component) else {
+            continue;
+        };
+        names.push(name);
+        if let Ok(pod) = StaticPod::parse(file.contents) {
+            let manifest = file.path.to_owned();
+            read.extend(
+                OtherPod { manifest, pod }
+                    .files()
+                    .into_iter()
+                    .map(|it| it.path),
+            );
+        }
+    }
+    // The others are put back, or issued again.
+    read.retain(|path| {
+        host.file(path)
+            .is_some_and(|it| it.purpose == FilePurpose::Model)
+    });
+    let mut names = some_of(names);
+    if !read.is_empty() {
+        names += &format!(
+            ", with {}",
+            some_of(read.iter().filter_map(|path| path.to_str()))
+        );
+    }
     (!names.is_empty()).then(|| {
         format!(
             "The old master had more static pods, which are not put back: {names}. If the API \

@@ -193,6 +193,8 @@ impl RebuildRequest {
                 saved.files.iter().map(|file| file.path.clone()).collect(),
             );
             add(&first.name, saved.sockets.clone());
+            let for_kubeadm = files::moved_signers(&self.backup).into_iter();
+            add(&first.name, for_kubeadm.map(|(usual, _)| usual).collect());
             let of_kubelet = self.old_master.iter().flat_map(OldMaster::kubelet_paths);
             add(&first.name, of_kubelet.map(PathBuf::from).collect());
         }

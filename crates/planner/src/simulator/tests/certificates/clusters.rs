@@ -103,6 +103,7 @@ impl Pki {
             key: None,
             damage: None,
             is_for_etcd: true,
+            is_kubeconfig: false,
             readers: Vec::new(),
             servers: Vec::new(),
         };
@@ -188,7 +189,7 @@ pub(crate) fn plan(
     Ok(match request {
         CertificateRequest::Issue { request, .. } => {
             let spec = inventory.declared.as_ref().unwrap();
-            let request = Planning::new(spec, options, request.clone());
+            let request = Planning::new(spec, options, *request);
             issue::plan_unless_rotating(&request, inventory, &issue::tests::issuance())?
         }
         CertificateRequest::RenewAll { names, within } => {

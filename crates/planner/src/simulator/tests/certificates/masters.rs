@@ -112,6 +112,7 @@ fn add_master(found: &mut CertificateUse, master: &MemberSpec, [main, proxy]: [&
         found.stored.files.push(CertificateFile {
             node: master.name.clone(),
             shown: format!("{}:{}", master.name, path.display()).into(),
+            is_kubeconfig: path.extension() == Some("conf".as_ref()),
             path,
             chains: certificates
                 .into_iter()

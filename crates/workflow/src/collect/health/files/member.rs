@@ -8,7 +8,7 @@ use etcdha_host::node::find_service;
 use etcdha_host::stat;
 use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::backup_files::ETCD_MANIFEST;
-use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
+use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Sharing};
 use etcdha_manifest::lint::{Severity, lint_service};
 
 use super::Listing;
@@ -68,21 +68,17 @@ impl Listing<'_> {
         let Some(setup) = setup.as_ref().filter(|_| is_sound) else {
             return Ok(());
         };
-        for (prefix, trust) in [("", Trust::Etcd), ("peer-", Trust::EtcdPeers)] {
-            if let Some(path) = setup.file(&format!("{prefix}trusted-ca-file")) {
-                self.add_keys(path, ETCD, FileKind::Authority, Some(trust))?;
+        for file in self.needed.list.read_by(ETCD) {
+            if file.usage.sharing != Sharing::Same {
+                self.add_needed(file)?;
+                continue;
             }
-            if let Some(pair) = setup.pair(prefix) {
-                let has_authority = setup.file(&format!("{prefix}trusted-ca-file")).is_some();
-                self.add_pair(&pair.cert, &pair.key, ETCD, has_authority.then_some(trust))?;
-            }
-        }
-        for path in setup.shared_files() {
             // A revocation list is binary, so only its presence is checked.
-            let damage = (!stat::has_content(node.path(&path))?).then_some(Damage::Missing);
+            let damage = (!stat::has_content(node.path(&file.path))?).then_some(Damage::Missing);
             self.files.push(NeededFile {
                 damage,
-                ..NeededFile::new(path, ETCD, FileKind::Authority)
+                kind: FileKind::Authority,
+                ..file.clone()
             });
         }
         if let Some(address) = setup

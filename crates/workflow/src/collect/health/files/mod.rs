@@ -1,19 +1,21 @@
-//! Follows a node's units, manifests and kubeconfigs to the files that they name, and reads each.
+//! Reads each file of a node's list, and says what is wrong with it. It adds the units and programs of the
+//! services, which only `doctor` is about.
 
 mod control_plane;
 mod member;
 mod node;
 mod own_services;
+#[cfg(test)]
+mod tests;
 
-use std::cell::RefCell;
 use std::convert::Infallible;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use etcdha_clients::apiserver::Kubeconfig;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{FoundService, find_service};
 use etcdha_host::{probe, stat};
-use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
+use etcdha_inventory::needed_files::{Damage, FileKind, Need, NeededFile, Trust};
 use etcdha_inventory::programs::{Service, ServiceRole};
 use etcdha_model::{Host, Role, file_text};
 use etcdha_pki::inspect::{self, CertificateFacts, covers, first_certificate};
@@ -22,12 +24,16 @@ use zeroize::Zeroizing;
 
 use super::balancers::{BALANCERS, names_api};
 use super::{Subject, contents};
+use crate::hosts::files::if_readable;
+use crate::hosts::host_files::presence;
+use crate::hosts::needed_files::{self, NodeFiles};
 
 const PACKAGED_UNITS: &str = "/usr/lib/systemd/system";
 pub(super) const CONTAINERD_CONFIG: &str = "/etc/containerd/config.toml";
 
 struct Listing<'a> {
     subject: &'a Subject<'a>,
+    needed: &'a NodeFiles,
     files: Vec<NeededFile>,
     /// The CAs that have been read so far.
     authorities: Vec<CertificateFacts>,
@@ -38,8 +44,11 @@ pub(super) fn observe(
     subject: &Subject<'_>,
     services: &[Service],
 ) -> Result<Vec<NeededFile>, FileError> {
+    let directory = subject.spec.pki.kubernetes_dir();
+    let needed = needed_files::read(&subject.node, subject.setup.as_ref(), &directory)?;
     let mut listing = Listing {
         subject,
+        needed: &needed,
         files: Vec::new(),
         authorities: Vec::new(),
     };
@@ -70,6 +79,14 @@ pub(super) fn observe(
                 |bytes| (!names_api(subject.spec, name, bytes)).then_some(Damage::CutShort),
             )?;
         }
+    }
+    let of_other_pods = needed
+        .list
+        .iter()
+        .filter(|it| it.kind == FileKind::OfOtherPod);
+    for file in of_other_pods.filter(|it| it.is_required()) {
+        // Such a file may be anywhere, and must not keep the node's own ones from being examined.
+        if_readable(listing.add_needed(file))?;
     }
     Ok(listing.files)
 }
@@ -132,15 +149,32 @@ impl Listing<'_> {
         Ok(())
     }
 
-    fn add_keys(
-        &mut self,
-        path: &Path,
-        program: &str,
-        kind: FileKind,
-        trust: Option<Trust>,
-    ) -> Result<(), FileError> {
+    /// Examines a file of the list according to its kind.
+    fn add_needed(&mut self, file: &NeededFile) -> Result<(), FileError> {
+        if self.is_listed(&file.path) {
+            return Ok(());
+        }
+        let mut file = file.clone();
+        let trust = file.trust.take();
+        if file.kind == FileKind::Kubeconfig {
+            return self.add_kubeconfig(file);
+        }
+        if file.kind.is_credential() {
+            return self.add_keys(file, trust);
+        }
+        if file.usage.need == Need::Content
+            || file.is_lost(presence(&self.subject.node, &file.path)?)
+        {
+            return self.add_text(file, |_| None);
+        }
+        // It may be binary, or empty on purpose, so only its presence is checked.
+        self.files.push(file);
+        Ok(())
+    }
+
+    fn add_keys(&mut self, file: NeededFile, trust: Option<Trust>) -> Result<(), FileError> {
         let mut authorities = std::mem::take(&mut self.authorities);
-        let added = self.add(NeededFile::new(path, program, kind), |bytes, file| {
+        let added = self.add(file, |bytes, file| {
             if file.kind == FileKind::Authority {
                 authorities.extend(inspect::read(bytes).certificates().cloned());
             }
@@ -159,61 +193,38 @@ impl Listing<'_> {
         added
     }
 
-    fn add_pair(
-        &mut self,
-        certificate: &Path,
-        key: &Path,
-        program: &str,
-        trust: Option<Trust>,
-    ) -> Result<(), FileError> {
-        self.add_keys(certificate, program, FileKind::Certificate, trust)?;
-        self.add_keys(
-            key,
-            program,
-            FileKind::PrivateKey(certificate.to_owned()),
-            None,
-        )
-    }
-
-    /// Adds a kubeconfig, and returns the files that it names.
-    fn add_kubeconfig(&mut self, path: &Path, program: &str) -> Result<Vec<PathBuf>, FileError> {
-        let named = RefCell::new(Vec::new());
+    fn add_kubeconfig(&mut self, file: NeededFile) -> Result<(), FileError> {
         let (host, authorities) = (self.subject.node.host.clone(), self.authorities.clone());
-        self.add(
-            NeededFile::new(path, program, FileKind::Kubeconfig),
-            |bytes, file| {
-                let text = Zeroizing::new(file_text(bytes));
-                let note = |path: &Path| {
-                    named.borrow_mut().push(path.to_owned());
-                    Ok::<_, Infallible>(Vec::new())
-                };
-                let parsed = Kubeconfig::parse(&text, path.parent().unwrap_or(path));
-                let credentials = match parsed.and_then(|it| it.credentials(&host, note)) {
-                    Ok(credentials) => credentials,
-                    Err(_) if text.contains("insecure-skip-tls-verify") => return,
-                    Err(error) => return file.damage = Some(contents::unusable(bytes, error)),
-                };
-                let has_other_login = ["exec:", "auth-provider:", "tokenFile:"]
-                    .iter()
-                    .any(|it| text.contains(it));
-                if !credentials.has_identity() && !has_other_login {
-                    file.damage = Some(contents::unusable(bytes, "it has no credentials"));
+        let path = &file.path.clone();
+        self.add(file, |bytes, file| {
+            let text = Zeroizing::new(file_text(bytes));
+            // The files that it names have their own entries in the list.
+            let skip = |_: &Path| Ok::<_, Infallible>(Vec::new());
+            let parsed = Kubeconfig::parse(&text, path.parent().unwrap_or(path));
+            let credentials = match parsed.and_then(|it| it.credentials(&host, skip)) {
+                Ok(credentials) => credentials,
+                Err(_) if text.contains("insecure-skip-tls-verify") => return,
+                Err(error) => return file.damage = Some(contents::unusable(bytes, error)),
+            };
+            let has_other_login = ["exec:", "auth-provider:", "tokenFile:"]
+                .iter()
+                .any(|it| text.contains(it));
+            if !credentials.has_identity() && !has_other_login {
+                file.damage = Some(contents::unusable(bytes, "it has no credentials"));
+            }
+            let mut parts = vec![(&credentials.ca[..], FileKind::Authority)];
+            if let Some((certificate, key)) = &credentials.identity {
+                parts.push((certificate, FileKind::Certificate));
+                parts.push((&key.pem, FileKind::PrivateKey(path.to_owned())));
+            }
+            for (part, kind) in parts.iter().filter(|(part, _)| !part.is_empty()) {
+                match contents::keys_in(part, kind, &authorities) {
+                    Ok(keys) => file.keys.extend(keys),
+                    Err(damage) => file.damage = Some(damage),
                 }
-                let mut parts = vec![(&credentials.ca[..], FileKind::Authority)];
-                if let Some((certificate, key)) = &credentials.identity {
-                    parts.push((certificate, FileKind::Certificate));
-                    parts.push((&key.pem, FileKind::PrivateKey(path.to_owned())));
-                }
-                for (part, kind) in parts.iter().filter(|(part, _)| !part.is_empty()) {
-                    match contents::keys_in(part, kind, &authorities) {
-                        Ok(keys) => file.keys.extend(keys),
-                        Err(damage) => file.damage = Some(damage),
-                    }
-                }
-                file.trust = (!credentials.ca.is_empty()).then_some(Trust::Kubernetes);
-            },
-        )?;
-        Ok(named.into_inner())
+            }
+            file.trust = (!credentials.ca.is_empty()).then_some(Trust::Kubernetes);
+        })
     }
 
     fn add_program(&mut self, path: &Path, program: &str) -> Result<(), FileError> {
@@ -272,11 +283,19 @@ impl Listing<'_> {
         }
     }
 
-    /// Adds the unit of a package, and returns its service if it has one.
-    fn add_packaged_service(&mut self, program: &str) -> Result<Option<FoundService>, FileError> {
+    fn add_packaged_service(&mut self, program: &str) -> Result<(), FileError> {
+        let found = find_service(&self.subject.node, format!("{program}.service").as_ref())?;
+        self.add_package(program, found.as_ref())
+    }
+
+    /// Adds the service of a package, or else the unit that the package should have brought.
+    fn add_package(
+        &mut self,
+        program: &str,
+        found: Option<&FoundService>,
+    ) -> Result<(), FileError> {
         let unit = format!("{program}.service");
-        let found = find_service(&self.subject.node, Path::new(&unit))?;
-        match &found {
+        match found {
             Some(found) => self.add_service(found, program, &FileKind::CommonSettings)?,
             // A unit that is masked has a file, and its service is reported as stopped.
             None if self.exists(Path::new("/usr/bin").join(program))?
@@ -290,7 +309,7 @@ impl Listing<'_> {
             }
             None => {}
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Marks a manifest that names an address which neither this host nor its certificate has.

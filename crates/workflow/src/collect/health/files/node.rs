@@ -1,24 +1,21 @@
 //! The files of the container runtime and of the kubelet.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use etcdha_host::containerd;
 use etcdha_host::files::FileError;
 use etcdha_host::node::FoundService;
-use etcdha_inventory::HostFacts;
-use etcdha_inventory::backup_files::{KUBELET_CONFIG, KUBELET_FLAGS};
-use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Trust};
+use etcdha_inventory::backup_files::KUBELET_FLAGS;
+use etcdha_inventory::needed_files::kubelet::{
+    CLIENT_CERTIFICATE, CONFIG, SELF_SIGNED, SERVING_CERTIFICATE,
+};
+use etcdha_inventory::needed_files::{Damage, FileKind, Need, NeededFile};
 use etcdha_inventory::programs::KUBELET;
-use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::flag_values;
-use etcdha_model::file_text;
-use etcdha_steps::{BootstrapKubelet, KUBELET_CONF};
 
 use super::{CONTAINERD_CONFIG, Listing};
 use crate::collect::health::contents;
-
-const KUBERNETES_CA: &str = "/etc/kubernetes/pki/ca.crt";
 
 /// A kubelet's flags that would be wrong on another node.
 const OWN_KUBELET_FLAGS: [&str; 5] = [
@@ -65,7 +62,8 @@ impl Listing<'_> {
     }
 
     pub(super) fn add_kubelet(&mut self) -> Result<(), FileError> {
-        let service = self.add_packaged_service(KUBELET)?;
+        let service = &self.needed.kubelet;
+        self.add_package(KUBELET, service.as_ref())?;
         let command = service
             .as_ref()
             .map(|it| it.service.command())
@@ -100,39 +98,35 @@ impl Listing<'_> {
         let needs_static_pods = !self.subject.member.is_worker()
             && flag("pod-manifest-path").is_none()
             && flag("config-dir").is_none();
-        let mut configuration = KubeletConfiguration::default();
-        let path = flag("config").map_or(KUBELET_CONFIG, String::as_str);
-        if flag("config").is_some() || self.exists(KUBELET_FLAGS)? {
-            self.add_text(
-                NeededFile::new(path, KUBELET, FileKind::CommonSettings),
-                |bytes| {
-                    configuration =
-                        KubeletConfiguration::parse(&file_text(bytes)).unwrap_or_default();
+        for file in self.needed.list.named_by(KUBELET, CONFIG) {
+            if file.is_required() || self.exists(KUBELET_FLAGS)? {
+                self.add_text(file.clone(), |bytes| {
                     contents::of_kubelet_configuration(bytes, needs_static_pods)
-                },
-            )?;
+                })?;
+            }
         }
-        let client_ca = configuration.fields.get("authentication");
-        let client_ca = client_ca.and_then(|it| it["x509"]["clientCAFile"].as_str());
-        let client_ca = Path::new(client_ca.unwrap_or(KUBERNETES_CA));
-        self.add_keys(
-            client_ca,
-            KUBELET,
-            FileKind::Authority,
-            Some(Trust::Kubernetes),
-        )?;
-        self.add_kubelet_credentials(flag("kubeconfig").map_or(KUBELET_CONF, String::as_str))?;
+        self.add_files_of_kubelet()
+    }
 
+    fn add_files_of_kubelet(&mut self) -> Result<(), FileError> {
+        let list = &self.needed.list;
         // The kubelet makes this pair again if both files are gone, and exits if only one is.
-        let [certificate, key] =
-            ["crt", "key"].map(|it| Path::new(HostFacts::KUBELET_SERVING).with_extension(it));
-        let is_used = configuration.text("tlsCertFile").is_none()
-            && configuration
-                .fields
-                .get("serverTLSBootstrap")
-                .is_none_or(|it| *it != true);
-        if is_used && (self.exists(&certificate)? || self.exists(&key)?) {
-            self.add_pair(&certificate, &key, KUBELET, None)?;
+        let mut has_half_of_pair = false;
+        for file in list.named_by(KUBELET, SELF_SIGNED) {
+            has_half_of_pair = has_half_of_pair || self.exists(&file.path)?;
+        }
+        for file in list.read_by(KUBELET) {
+            let is_needed = match file.usage.setting.as_str() {
+                SELF_SIGNED => has_half_of_pair,
+                CLIENT_CERTIFICATE => self.exists(&file.path)?,
+                // The kubelet asks the cluster for another one.
+                SERVING_CERTIFICATE => false,
+                // A kubelet that has joined needs its credentials, even if its settings are lost.
+                _ => file.kind.is_credential() || file.usage.need == Need::Presence,
+            };
+            if is_needed {
+                self.add_needed(file)?;
+            }
         }
         Ok(())
     }
@@ -150,21 +144,6 @@ impl Listing<'_> {
                 ..file
             });
         }
-    }
-
-    fn add_kubelet_credentials(&mut self, kubeconfig: &str) -> Result<(), FileError> {
-        let mut named = self.add_kubeconfig(Path::new(kubeconfig), KUBELET)?;
-        let current = PathBuf::from(BootstrapKubelet::CERTIFICATE);
-        named.extend(self.exists(&current)?.then(|| current.clone()));
-        if named.contains(&current) {
-            self.add_keys(
-                &current,
-                KUBELET,
-                FileKind::CertificateWithKey,
-                Some(Trust::Kubernetes),
-            )?;
-        }
-        Ok(())
     }
 }
 

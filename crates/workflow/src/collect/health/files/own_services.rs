@@ -40,7 +40,8 @@ impl Listing<'_> {
             },
         )?;
         if names_ca {
-            self.add_keys(&ca, FRONT_END, FileKind::Authority, Some(Trust::Kubernetes))?;
+            let file = NeededFile::new(ca, FRONT_END, FileKind::Authority);
+            self.add_keys(file, Some(Trust::Kubernetes))?;
         }
         Ok(())
     }
@@ -60,7 +61,12 @@ impl Listing<'_> {
         let flags = flag_values(command.iter().map(String::as_str));
         let named = |flag: &str| flags.get(flag)?.last().map(Path::new);
         if let Some((certificate, key)) = named("cert").zip(named("key")) {
-            self.add_pair(certificate, key, BACKUP_JOB, Some(Trust::Etcd))?;
+            let file = |path, kind| NeededFile::new(path, BACKUP_JOB, kind);
+            self.add_keys(file(certificate, FileKind::Certificate), Some(Trust::Etcd))?;
+            self.add_keys(
+                file(key, FileKind::PrivateKey(certificate.to_owned())),
+                None,
+            )?;
         }
         for path in ["s3-ca", "s3-credentials"].into_iter().filter_map(named) {
             self.add_text(
