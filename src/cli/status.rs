@@ -30,10 +30,11 @@ use super::runtime::block_on;
 use super::session::Session;
 use super::{cluster_source, etcd};
 
-/// Show the members, what is wrong, and whether any one master may die
+/// Show the members and what is wrong
 ///
-/// A cluster that depends on a single master is reported. That counts as wrong only if it has
-/// several apiservers and the cluster file gives it an endpoint that is not a master's address.
+/// With Kubernetes, it also says whether any one master may die. Depending on a single master counts
+/// as wrong only if there are several apiservers, and the cluster file has an endpoint that is not a
+/// master's address.
 ///
 /// Example:
 ///   $ etcdha status -o json | jq .healthy

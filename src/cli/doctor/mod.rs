@@ -193,7 +193,7 @@ impl Report for Examination {
             self.verdict()
         ));
         if self.backup_survives == Some(true) {
-            page.line("The last scheduled backup would survive the loss of all masters.");
+            page.line("The last scheduled backup would survive the loss of all hosts.");
         }
         for group in grouped(&self.findings) {
             let style = match group.danger {

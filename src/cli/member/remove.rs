@@ -29,7 +29,7 @@ use crate::cli::session::Session;
 ///
 /// First, apiservers that use the member are pointed at the others, and leadership moves away from
 /// it. Then it leaves the cluster, its etcd is stopped, and its manifest and data are set aside on
-/// the host. A host that is no master also loses its backup jobs, the store's credentials and its
+/// the host. A host that runs only etcd also loses its backup jobs, the store's credentials and its
 /// keys, unless it has the last copy of one. A removal after which the next failure would stop all
 /// writes is refused. If the host is down, run `etcdha node clean` once it is back.
 ///

@@ -26,7 +26,7 @@ use crate::cli::undo::receipt_error;
 /// Remove what former members and etcdha have left on hosts
 ///
 /// If a member was removed while its host was down, or left out of a restore, its etcd is stopped,
-/// and its manifest and data are set aside. Unless the host is a master, it also loses its backup
+/// and its manifest and data are set aside. A host that has run only etcd also loses its backup
 /// jobs, credentials and keys. On hosts that have neither Kubernetes nor etcd, the changes of `node
 /// prepare` are reverted, and the front end is removed. Finally, the copy of etcdha that was uploaded
 /// over ssh is deleted. Receipts and backups stay.

@@ -227,7 +227,7 @@ fn wait_for_nodes(
 fn suggest_without(refusal: Refusal) -> Refusal {
     if refusal.id == RefusalId::HostRootMissing {
         return refusal.or_else(
-            "if the host is lost for good: --without NAME; if all masters are, name their \
+            "if the host is lost for good: --without NAME; if all hosts are, name their \
                  successors: --member NAME=ADDRESS",
         );
     }

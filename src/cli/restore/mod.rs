@@ -181,10 +181,10 @@ impl CommonArgs {
 
 /// Bring the cluster back after a loss, with the repair that loses least
 ///
-/// It reads every host first. If masters have lost files such as certificates or manifests, but not
+/// It reads every host first. If hosts have lost files such as certificates or manifests, but not
 /// their data, it only puts those files back. If etcd has lost its quorum, it recovers the writes
 /// that are left on the disks, as `etcdha recover` does. Only if the backup has more does it restore
-/// that. If all masters are bare hosts, it rebuilds them from the files in the backup, and the workers
+/// that. If the hosts are bare, it rebuilds them from the files in the backup; Kubernetes' workers
 /// keep their pods. The backup also has the cluster file, if you have none.
 ///
 /// Without FILE it takes the backups that the cluster file declares, or those on the hosts. To go back
@@ -240,7 +240,7 @@ pub(in crate::cli) struct RestoreClusterArgs {
     #[command(flatten)]
     etcd: EtcdArgs,
 
-    /// Only put back files that masters or etcd's hosts have lost, and never touch the data; FILE is
+    /// Only put back files that hosts have lost, and never touch the data; FILE is
     /// needed only if no other host has them
     #[arg(
         long,

@@ -35,7 +35,7 @@ use crate::cli::status::print_control_plane;
 
 /// The flags that only a rebuild has.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "If all masters are lost")]
+#[command(next_help_heading = "If all hosts are lost")]
 pub(super) struct RebuildArgs {
     /// A bare host for etcd and, if that is stacked, the control plane; may be repeated. These
     /// replace the members of the cluster file

@@ -20,9 +20,9 @@ use crate::cli::session::Session;
 /// Write a backup into a new directory, unpacked and decrypted
 ///
 /// The directory gets snapshot.db, which etcdutl reads, and the files that were saved with the
-/// snapshot: those of a master in master/, those of an etcd host in etcd/, and the cluster file in
-/// operator/. They include the keys of the CAs, so delete the directory when you are done.
-/// `etcdha restore` does not need this command.
+/// snapshot: those of an etcd host in etcd/, those of Kubernetes' control plane in master/, and the
+/// cluster file in operator/. They include the keys of the CAs, so delete the directory when you are
+/// done. `etcdha restore` does not need this command.
 ///
 /// Example:
 ///   $ etcdha snapshot extract s3://etcd-backups/prod/ --identity backup.key --out extracted

@@ -43,7 +43,7 @@ use crate::cli::{cluster_source, etcd};
 ///
 /// It is encrypted for the recipients of the cluster file, or for those that you name. Then the CAs,
 /// keys and manifests are saved too, encrypted on their hosts, so that `etcdha restore` can rebuild a
-/// cluster that has lost all masters. See docs/guides/backups.md.
+/// cluster that has lost all its hosts. See docs/guides/backups.md.
 ///
 /// Examples:
 ///   $ etcdha snapshot save /var/backups/etcd/          # etcd-20260203T040506Z.db
@@ -486,7 +486,7 @@ fn print_files(page: &mut Page, record: &SnapshotRecord) {
             "note:",
             &format!(
                 "Without a recipient, the CAs, keys and manifests are not saved, so this \
-                 snapshot can't bring back a cluster that has lost all masters. To make a \
+                 snapshot can't bring back a cluster that has lost all its hosts. To make a \
                  recipient, run: {}",
                 SnapshotRequest::MakeKey
             ),

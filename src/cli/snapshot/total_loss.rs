@@ -1,4 +1,4 @@
-//! Says whether a backup would survive the loss of all masters, for `list`, `verify` and `drill`.
+//! Says whether a backup would survive the loss of all hosts, for `list`, `verify` and `drill`.
 //!
 //! Invariant: the verdict changes an exit code only if files that were saved are damaged. A cluster
 //! file or a host that can't be read leaves something unchecked, and is no error.
@@ -124,11 +124,11 @@ impl Verdict {
                 "note:".to_owned()
             };
             let why = problems.join("; ");
-            let text = format!("{subject} would not survive the loss of all masters: {why}.");
+            let text = format!("{subject} would not survive the loss of all hosts: {why}.");
             page.remark(&label, &text);
             return;
         }
-        page.line(format!("{subject} would survive the loss of all masters."));
+        page.line(format!("{subject} would survive the loss of all hosts."));
         if !unchecked.is_empty() {
             let text = format!("Not checked: {}.", unchecked.join("; "));
             page.remark("note:", &text);

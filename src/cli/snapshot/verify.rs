@@ -29,7 +29,7 @@ use crate::cli::session::Session;
 /// Of a directory it checks what `etcdha restore` would read, with the segments of a continuous backup.
 ///
 /// It also decrypts the files beside the snapshot, checks their keys, and says whether the backup
-/// would survive the loss of all masters. The cluster file, if there is one, supplies today's CAs.
+/// would survive the loss of all hosts. The cluster file, if there is one, supplies today's CAs.
 ///
 /// Examples:
 ///   $ etcdha snapshot verify backup.db

@@ -231,7 +231,7 @@ fn the_declared_backup_would_survive(cluster: &Masters, install: &str, store: &S
          --s3-credentials s3-credentials"
     );
     let printed = etcdha(cluster, 0, &verify);
-    let survives = printed.contains("It would survive the loss of all masters.");
+    let survives = printed.contains("It would survive the loss of all hosts.");
     assert!(survives && !printed.contains("Not checked"), "{printed}");
     let report = capture(&mut cluster.etcdha(&["doctor", "-o", "json"])).unwrap();
     let report = json(&report.stdout);

@@ -218,7 +218,7 @@ fn precondition(refusal: RefusalId) -> String {
         RefusalId::CaUnusable => {
             let command = SetupRequest::RequestCertificates { all: true };
             return format!(
-                "once the CA's key is on a master, or the CA has signed what {command} requests"
+                "once the CA's key is beside its certificate, or the CA has signed what {command} requests"
             );
         }
         _ => "once the other findings are dealt with",

@@ -332,7 +332,7 @@ finding_ids! {
     FollowerFails "follower-fails" Backups Warning;
     /// A continuous backup may lack the writes of more than a minute.
     FollowerLags "follower-lags" Backups Warning;
-    /// No scheduled backup would survive the loss of all masters. It is a warning if the backup is encrypted and stored elsewhere.
+    /// No scheduled backup would survive the loss of all hosts. It is a warning if the backup is encrypted and stored elsewhere.
     BackupInsufficient "backup-insufficient" Backups Notice;
     /// The snapshot schedules of a host could not be read.
     ScheduleNotChecked "schedule-not-checked" Backups Warning;

@@ -310,9 +310,9 @@ impl Losses {
             return Err(Refusal::new(RefusalId::UnfinishedRun, what, fix));
         }
         if self.masters.is_empty() && !self.members.iter().any(|it| it.has_data) {
-            let what = "etcdha can reach and control no master or member that has its data";
+            let what = "etcdha can reach and control no host with a control plane or with the data of a member";
             let fix = advice!(
-                "if all masters are lost: {}; otherwise {} says what is wrong",
+                "if all hosts are lost: {}; otherwise {} says what is wrong",
                 WorkflowRequest::restore(Backup::with_files()),
                 Query::Doctor
             );

@@ -18,7 +18,7 @@ use crate::request::{Query, Request, abandon_first};
 pub(crate) const VOTERS_FOR_A_TURN: usize = 3;
 
 /// The note of a plan whose pause the operator has yet to accept.
-const UNAVOIDABLE_PAUSE: &str = "A single master or member can't avoid a pause. To accept it \
+const UNAVOIDABLE_PAUSE: &str = "A single member or apiserver can't avoid a pause. To accept it \
                                  together with --yes, add --allow-quorum-risk.";
 
 /// True if the question about this plan has to name a pause.

@@ -41,7 +41,7 @@ use crate::cli::session::Session;
 /// continuous backup, its segments are added to that snapshot, so the latest moment is drilled.
 ///
 /// It also decrypts the files beside the snapshot, checks their keys, and says whether the backup
-/// would survive the loss of all masters.
+/// would survive the loss of all hosts.
 ///
 /// etcd is the program named with --etcd-binary, or the first in PATH. It must be of the release that
 /// wrote the snapshot, or of the next minor release. It ends with etcdha, even if that is killed.

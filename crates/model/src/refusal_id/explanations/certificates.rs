@@ -33,7 +33,7 @@ pub(super) const CERTS: Section = Section {
             why "The members would cut that node off"
             fix "`etcdha certs renew --new-key` first, then revoke it with `--serial`";
         CertificatesExpired
-            found "`renew-ca` or `rotate` finds an expired certificate on a master or an etcd host"
+            found "`renew-ca` or `rotate` finds an expired certificate on a host"
             why "Restarts in turn need a cluster that works"
             fix "`etcdha certs renew --all` first";
         CertificateUnreadable

@@ -166,7 +166,7 @@ They also refuse with ids from other tables:
             why "A cluster without a quorum can't even be repaired by adding members"
             fix "Add another member first, or bring back those that are down. \
                  `--allow-quorum-risk` accepts it, except for a removal that stops writes at once. \
-                 On a single master, a restart is not refused at a terminal or with `--dry-run`: \
+                 On a single member, a restart is not refused at a terminal or with `--dry-run`: \
                  the question names the pause";
         NodeAboutToFail
             found "Another member's node is cordoned or NotReady, and the quorum would be at risk \

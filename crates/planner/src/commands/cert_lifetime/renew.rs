@@ -103,9 +103,9 @@ pub fn plan_all(
         outdated.filter(|((node, _), program)| program.has_outdated_leaf && is_selected(node));
     draft.due.extend(outdated.map(|(key, _)| key.clone()));
     tracing::info!(
-    down = ?Vec::from_iter(down.iter().map(NodeName::as_str)),
-    programs = draft.due.len(),
-    "nodes that an expiry has stopped restart together, and the others in turn"
+        down = ?Vec::from_iter(down.iter().map(NodeName::as_str)),
+        programs = draft.due.len(),
+        "nodes that an expiry has stopped restart together, and the others in turn"
     );
     draft.restart_and_verify(&down)?;
     Ok(draft.finish_renewal("certs renew", "renew all certificates"))
@@ -329,10 +329,11 @@ impl Draft<'_> {
         }
         let what = [&[what][..], &self.observed.key_errors].concat().join("\n");
         let fix = if old.is_ca() {
-            "put that key beside its certificate on a master, or have the issuer renew it".into()
+            "put that key beside its certificate on one of the hosts, or have the issuer renew it"
+                .into()
         } else {
             advice!(
-                "put that key beside its certificate on a master, or make requests for the \
+                "put that key beside its certificate on one of the hosts, or make requests for the \
                  issuer: {}",
                 SetupRequest::RequestCertificates { all: true }
             )

@@ -373,7 +373,7 @@ impl ScheduleRequest {
         warnings.extend(match self.file {
             _ if job.encoding.recipients.is_empty() => Some(format!(
                 "Without {recipient}, the backups are unencrypted. They lack the CAs, keys and \
-                 manifests, so they can't bring back a cluster that has lost all masters."
+                 manifests, so they can't bring back a cluster that has lost all its hosts."
             )),
             JobFile::Systemd => None,
             JobFile::StaticPod => Some(
@@ -383,7 +383,7 @@ impl ScheduleRequest {
             ),
             JobFile::CronJob => Some(
                 "A CronJob can't read the CAs, keys and manifests, so its backups can't bring back \
-                 a cluster that has lost all masters. Those of --as systemd can."
+                 a cluster that has lost all its hosts. Those of --as systemd can."
                     .to_owned(),
             ),
         });

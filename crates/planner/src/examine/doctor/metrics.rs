@@ -112,7 +112,7 @@ fn of_backups(found: &Examination) -> [MetricFamily; 2] {
     [
         gauge(
             "etcdha_backup_survives_total_loss",
-            "1 if a scheduled backup would survive the loss of all masters.",
+            "1 if a scheduled backup would survive the loss of all hosts.",
             found.backup_survives.map(|survives| sample(&[], survives)),
         ),
         gauge(

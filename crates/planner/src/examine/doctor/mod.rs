@@ -52,7 +52,7 @@ pub struct Examination {
     pub expiries: Vec<Expiry>,
     /// The last run of each host's snapshot schedule.
     pub snapshots: BTreeMap<String, JobRun>,
-    /// Whether a scheduled backup would survive the loss of all masters, if there is any.
+    /// Whether a scheduled backup would survive the loss of all hosts, if there is any.
     pub backup_survives: Option<bool>,
     /// For each host with a follower, for how many seconds writes may have gone unsaved.
     pub unsaved_seconds: BTreeMap<String, u64>,

@@ -217,7 +217,7 @@ fn the_advice_for_an_expiry_depends_on_the_cluster_and_ends_it() {
         cluster.inventory.signing_key = Fact::Absent;
         cluster.facts.certificates.authorities.clear();
     };
-    let csr = "once the CA's key is on a master, or the CA has signed what etcdha certs csr --all \
+    let csr = "once the CA's key is beside its certificate, or the CA has signed what etcdha certs csr --all \
                requests: etcdha certs renew --all";
     for (ca_days, leaf_days, change, expected) in [
         (2000, 20, unchanged, "etcdha certs renew"),

@@ -1,4 +1,4 @@
-//! Judges whether the backups that the schedules have last saved would survive the loss of all masters.
+//! Judges whether the backups that the schedules have last saved would survive the loss of all hosts.
 
 use crate::request::SnapshotRequest;
 use etcdha_formats::snapshot::schedule::LastRun;

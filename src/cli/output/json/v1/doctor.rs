@@ -31,7 +31,7 @@ pub struct DoctorReport<'a> {
     pub snapshots: Vec<BackupRun<'a>>,
     /// The last drill of each host.
     pub drills: Vec<BackupRun<'a>>,
-    /// Whether a scheduled backup would survive the loss of all masters; absent if there is none.
+    /// Whether a scheduled backup would survive the loss of all hosts; absent if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_survives_total_loss: Option<bool>,
 }

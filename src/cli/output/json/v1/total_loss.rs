@@ -1,8 +1,8 @@
-//! The verdict of `snapshot list`, `verify` and `drill` on the loss of all masters.
+//! The verdict of `snapshot list`, `verify` and `drill` on the loss of all hosts.
 
 use serde::Serialize;
 
-/// Whether a backup would bring back a cluster that has lost all its masters.
+/// Whether a backup would bring back a cluster that has lost all its hosts.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]

@@ -141,7 +141,7 @@ fn without_marker(hosts: &Hosts<'_>) -> Target {
 
 fn data_left(member: Member<'_>) -> Refusal {
     let (name, directory) = (&member.spec.name, member.left.directory.display());
-    let what = format!("no master is set up, but {directory} on {name} is not empty");
+    let what = format!("the hosts are to be rebuilt, but {directory} on {name} is not empty");
     let mut fix = format!(
         "on {name}, stop etcd and move that directory's contents elsewhere, and keep them: they may be newer than the backup"
     );
