@@ -304,8 +304,19 @@ pub(super) fn request_for(
     wait: Duration,
     session: &Session,
 ) -> Result<ApplyRequest, CliError> {
+    session.run.fetch_receipts().map_err(receipt_error)?;
+    default_request(spec, file, etcd, wait, session)
+}
+
+/// Like [`request_for`], but it writes no receipts of other operators to this machine.
+pub(super) fn default_request(
+    spec: etcdha_workflow::Cluster,
+    file: &std::path::Path,
+    etcd: &EtcdArgs,
+    wait: Duration,
+    session: &Session,
+) -> Result<ApplyRequest, CliError> {
     let run = &session.run;
-    run.fetch_receipts().map_err(receipt_error)?;
     let removal = RemoveRequest {
         rejoins: true,
         ..RemoveRequest::default()

@@ -13,7 +13,7 @@ use etcdha_model::systemd::{Unit, split_words};
 use etcdha_model::{ClusterSpec, RefusalId, is_recorded_as};
 use etcdha_planner::commands::frontend::published;
 use etcdha_steps::key_rotation::{RotationRecord, RotationStage};
-use etcdha_steps::{PublishFrontend, RecordSettings};
+use etcdha_steps::{PublishFrontend, Receipt, RecordSettings};
 use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_workflow::frontend::local;
 use serde_json::{Value, json};
@@ -182,7 +182,11 @@ fn with_todays_name(mut receipt: Value) -> Value {
         return receipt;
     };
     let words = Vec::from_iter([*command].into_iter().chain(*operand));
-    receipt["plan"]["command"] = words.join(" ").into();
+    receipt["plan"]["command"] = match *command {
+        // A plan that is called `restore` is that of a rebuild.
+        "restore" => "restore data".into(),
+        _ => words.join(" ").into(),
+    };
     let request = &mut receipt["request"];
     request["command"] = (*command).into();
     if let Some(operand) = operand {
@@ -229,15 +233,42 @@ fn history_lists_every_receipt_of_a_release_under_a_command_of_today() {
     }
 }
 
-/// The hosts of the receipts are not here, so `undo` ends where it needs them.
+/// Writes a cluster file with the nodes of a receipt, each with an empty directory as its root.
+fn declare_empty_hosts(sandbox: &Sandbox, receipt: &Receipt) {
+    let Some(cluster) = &receipt.cluster else {
+        return;
+    };
+    let members = cluster.members.iter().map(|member| {
+        let root = format!("roots/{}", member.name);
+        fs::create_dir_all(sandbox.path().join(&root).join("etc")).unwrap();
+        json!({"name": member.name, "address": member.address, "root": root})
+    });
+    let file = json!({
+        "apiVersion": "etcdha.dev/v1alpha1",
+        "kind": "Cluster",
+        "name": cluster.name,
+        "etcd": {"version": "3.5.16"},
+        "members": Vec::from_iter(members),
+    });
+    sandbox.file("etcdha.yaml", &file.to_string());
+}
+
+/// No etcd runs here, so the answer is a plan, or the reason why there is none.
 #[test]
-fn undo_understands_every_receipt_of_a_release() {
+fn undo_plans_for_every_receipt_of_a_release() {
+    let mut planned = 0;
     for path in receipts() {
         let (sandbox, copy) = with_receipt(&path);
-        let run = sandbox.run(&format!("undo {copy} --dry-run"));
-        println!("{}", run.all());
+        declare_empty_hosts(&sandbox, &load_receipt(&path).unwrap());
+        let run = sandbox.run(&format!("undo {copy} --dry-run --timeout 1s"));
+        let is_plan = run.code == 0 && run.stdout.starts_with("Plan: undo");
+        let reasons = ["refused [no-way-back]", "refused [host-unreachable]"];
+        let has_reason = reasons.iter().any(|it| run.stderr.contains(it));
+        assert!(is_plan || has_reason, "{}: {}", path.display(), run.all());
+        planned += usize::from(is_plan);
     }
-    panic!();
+    // Release 0.4.0 has a plan for as many of them.
+    assert!(planned >= 19, "{planned}");
 }
 
 #[test]
@@ -512,6 +543,11 @@ fn saved_inventories_of_a_release_are_examined() {
     assert!(matches!(healthy.code, 0 | 5), "{}", healthy.all());
     assert!(
         !healthy.stdout.contains("etcd.service is stopped"),
+        "{}",
+        healthy.stdout
+    );
+    assert!(
+        healthy.stdout.contains("not fully compared with its file"),
         "{}",
         healthy.stdout
     );

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use etcdha_testbed::capture;
+
 use crate::etcd_only::empty_hosts;
 use crate::kubernetes::masters::Masters;
 use crate::support::json;
@@ -30,6 +32,16 @@ fn has_access(hosts: &Masters, name: &str) -> [bool; 3] {
         "/etc/systemd/system/etcdha-snapshot.timer",
     ];
     paths.map(|path| hosts.host(name).path(path).exists())
+}
+
+/// Runs `doctor` with this flag for a saved inventory, and returns what it says about the cluster file.
+fn comparison_with_file(hosts: &Masters, flag: &str) -> Vec<String> {
+    let output = capture(&mut hosts.etcdha(&["doctor", flag, "saved.json", "-o", "json"])).unwrap();
+    let report = json(&output.stdout);
+    let findings = report["findings"].as_array().unwrap().iter();
+    let of_file =
+        findings.filter(|it| it["id"] == "setup-differs" || it["id"] == "etcd-not-checked");
+    of_file.map(|it| it["message"].to_string()).collect()
 }
 
 fn a_removed_host_stays_out(hosts: &Masters) {
@@ -96,15 +108,25 @@ fn an_old_file_brings_back_neither_a_host_nor_a_recipient() {
 fn a_repair_of_etcd_leaves_edits_and_a_new_learner_alone() {
     let hosts = &empty_hosts(&["e1", "e2", "e3", "e4"]);
     etcdha(hosts, 0, APPLY);
+    assert_eq!(comparison_with_file(hosts, "--save"), Vec::<String>::new());
     let setting = "\n  extraArgs: [{name: max-wals, value: '7'}, ";
     edit(hosts, "etcdha.yaml", "\n  extraArgs: [", setting);
+    assert_has(&etcdha(hosts, 0, "status"), "--max-wals");
+    let found = comparison_with_file(hosts, "--save");
+    assert_has(&found.join("\n"), "--max-wals");
+    assert_has(&found.join("\n"), "update the backup schedule (e1, e2, e3)");
+    assert_eq!(comparison_with_file(hosts, "--from"), found);
+
     declare(hosts, "e4", "");
     shell(
         hosts.host("e2"),
         "systemctl stop etcd; rm -r /var/lib/etcd/member",
     );
+    let found = comparison_with_file(hosts, "--save").join("\n");
+    assert_has(&found, "not fully compared with its file: the member e2");
     let report = etcdha(hosts, 0, "doctor --fix --yes");
     assert_has(&report, "[file-not-applied]");
+    assert_has(&report, "[setup-differs]");
     assert_has(&report, "member replace e2");
     for name in ["e1", "e2", "e3"] {
         shell(hosts.host(name), "! grep -q MAX_WALS /etc/etcd/etcd.env");

@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::control_plane::ControlPlaneFacts;
+use crate::drift::Drift;
 use crate::host_check::NodeCheckReport;
 use crate::host_files::HostFiles;
 use crate::keys::RetiredCas;
@@ -64,6 +65,9 @@ pub struct Inventory {
     pub host_check: Fact<NodeCheckReport>,
     #[serde(skip_serializing_if = "Fact::is_not_collected")]
     pub lint: Fact<Vec<LintViolation>>,
+    /// What `apply` would do with the cluster file.
+    #[serde(skip_serializing_if = "Fact::is_not_collected")]
+    pub drift: Fact<Drift>,
     pub runs: Fact<Runs>,
     /// The node on which the cluster file expects the key of etcd's CA.
     pub ca_host: Fact<NodeName>,

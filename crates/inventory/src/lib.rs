@@ -22,6 +22,7 @@ pub mod certificate_files;
 mod certificates;
 pub mod control_plane;
 mod crosscheck;
+pub mod drift;
 mod etcd_setup;
 mod fact;
 mod host;

@@ -18,6 +18,8 @@ pub enum Part {
     Setups,
     /// The text of each member's manifest or unit.
     StartFiles,
+    /// What `apply` would do about the members' fields and settings. It needs `Etcd` and `Setups`.
+    Drift,
     DataDirectories,
     /// What a removal would stop and set aside on each host, and whose data that is.
     InstalledMembers,

@@ -1,6 +1,7 @@
 //! `etcdha doctor`.
 
 mod call;
+mod drift;
 mod fix;
 
 pub(super) use call::RepairCall;
@@ -10,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, FromArgMatches};
 use etcdha_host::files;
-use etcdha_inventory::{Inventory, JobRun};
+use etcdha_inventory::drift::Drift;
+use etcdha_inventory::{Fact, Inventory, JobRun};
 use etcdha_model::request::{Query, WorkflowRequest};
 use etcdha_planner::examine::doctor::{Examination, html};
 use etcdha_planner::findings::{Danger, Finding, FindingId, Nature, grouped};
@@ -35,7 +37,7 @@ use super::session::Session;
 /// Reads the files that each program needs, asks systemd, and has each node send a request to the
 /// API. It also covers what `status`, `certs check`, `node check` and `lint` do, and quotas, known
 /// faults of the release, backups, drills and what earlier runs have left. The lowest broken part
-/// comes first. It also works while no member answers.
+/// comes first. It also works while no member answers. If all do, it says what `apply` would change.
 ///
 /// With --fix it runs the advised command for the first cause, looks again, and goes on. It never
 /// discards writes, removes a host that is merely unreachable, or changes a release. It repairs
@@ -137,10 +139,15 @@ fn load(path: &Path) -> Result<Inventory, CliError> {
         return Err(CliError::usage(format!("{shown} does not exist")).fix(save_again_advice()));
     }
     let bytes = files::read_part(path, 0, Inventory::MAX_SAVED_BYTES + 1)?;
-    Inventory::from_json(&bytes).map_err(|error| {
+    let mut inventory = Inventory::from_json(&bytes).map_err(|error| {
         CliError::usage(format!("{shown} is not a saved inventory: {error}"))
             .fix(save_again_advice())
-    })
+    })?;
+    if inventory.drift.is_not_collected() {
+        let why = "the inventory was saved by a release that did not record the plan of apply";
+        inventory.drift = Fact::Known(Drift::unknown(why));
+    }
+    Ok(inventory)
 }
 
 fn save(inventory: &Inventory, path: &Path) -> Result<(), CliError> {
@@ -242,11 +249,15 @@ pub(super) fn run(args: &DoctorArgs, session: &Session, output: &Output) -> Outc
         Some(path) => load(path)?,
         None => args.examine.collect(session, true)?,
     };
-    let inventory = if args.fix.is_asked_for() {
+    let mut inventory = if args.fix.is_asked_for() {
         fix::run(args, inventory, session, output)?
     } else {
         inventory
     };
+    // No repair depends on this, so it is planned only once, for the report.
+    if args.from.is_none() {
+        drift::add(&mut inventory, &args.examine.etcd, session)?;
+    }
     let found = args.examine.examine(&inventory)?;
     output.emit(&found)?;
     if !args.fix.is_asked_for()

@@ -131,9 +131,11 @@ async fn a_pod_joins_only_with_the_key_for_tokens_that_the_members_have() {
     );
     m1.write_manifest("etcd.yaml", &pod).unwrap();
     let is_restarted = || {
+        let has_flag = m1
+            .check(&["pgrep", "-f", &format!("auth-token={token}")])
+            .is_ok();
         let status = cluster.run(&["status"]);
-        let is_noticed = status.stdout.contains("it has --auth-token");
-        status.status.success() && is_noticed && !status.stdout.contains("has not restarted")
+        status.status.success() && has_flag && !status.stdout.contains("has not restarted")
     };
     wait::until_true("the new flag", TIMEOUT, is_restarted).unwrap();
 

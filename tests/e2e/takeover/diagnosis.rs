@@ -146,7 +146,11 @@ fn faults_of_certificates(cluster: &Installed) {
     // The unit counts, also if the cluster file names other files.
     edit(hosts, "etcdha.yaml", "member-{node}", "other-{node}");
     follow(cluster, "member-e1.pem expired", "certs renew e1");
-    diagnosed(cluster, "e1 differs from the cluster file", "--cert-file");
+    diagnosed(
+        cluster,
+        "apply would refuse the cluster file",
+        "other-{node}",
+    );
     edit(hosts, "etcdha.yaml", "other-{node}", "member-{node}");
 
     shell(e1, &format!("rm {CERTIFICATES}/member-e1.pem"));

@@ -1,4 +1,5 @@
-//! Tries the fields of `tests/examples/fields.yaml` that `apply` refuses or that have no effect.
+//! Tries the fields of `tests/examples/fields.yaml` that `apply` refuses or that have no effect, and
+//! asks `doctor` about each.
 
 use etcdha_examples::fields::{Expected, Kind, cases};
 use etcdha_testbed::capture;
@@ -55,6 +56,16 @@ pub(crate) fn try_each_field(hosts: &Masters, kind: Kind) {
         };
         if !is_right {
             failures.push(format!("{}: expected {expected:?}\n{said}", case.field));
+        }
+        // An invalid file is wrong usage for every command.
+        if ended.status.code() != Some(2) {
+            let report = capture(&mut hosts.etcdha(&["doctor"])).unwrap().stdout;
+            if report.contains("[setup-differs]") == (expected == Expected::NoEffect) {
+                failures.push(format!(
+                    "{}: doctor disagrees with\n{said}\n{report}",
+                    case.field
+                ));
+            }
         }
     }
     hosts.operator().write("etcdha.yaml", &original).unwrap();

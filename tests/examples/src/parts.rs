@@ -14,6 +14,7 @@ pub fn only(inventory: &Inventory, parts: &[Part]) -> Inventory {
     let mut left = inventory.clone();
     keep(&mut left.etcd, wants(Part::Etcd));
     keep(&mut left.apiservers, wants(Part::Apiservers));
+    keep(&mut left.drift, wants(Part::Drift));
     keep(&mut left.lint, wants(Part::Lint));
     keep(&mut left.kubernetes, wants(Part::Kubernetes));
     if !wants(Part::Releases) {

@@ -1,29 +1,72 @@
-//! Finds where a running member's files differ from the cluster file, or from its process.
+//! Reports where the cluster differs from its file, and where a member's process differs from its files.
+//!
+//! It compares no field of the file. That is the job of `apply`, whose answer is in the inventory.
 
-use std::path::Path;
-
-use etcdha_inventory::{EtcdSetup, HostFacts, Inventory};
-use etcdha_model::{ClusterSpec, MemberSpec};
-use etcdha_pki::{CertificateKind, file_in, leaf_paths_of};
+use etcdha_inventory::drift::{Drift, DuePhase};
+use etcdha_inventory::{HostFacts, Inventory};
+use etcdha_model::{ClusterSpec, some_of};
 
 use crate::findings::{Finding, FindingId};
+use crate::request::WorkflowRequest;
 
 pub(super) fn notes(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
-    let mut notes = Vec::new();
-    for member in spec.etcd_members() {
-        let host = inventory.host(&member.name);
-        let answering = host.filter(|host| host.next_start.known().is_some());
-        notes.extend(
-            answering
-                .into_iter()
-                .flat_map(|host| of_member(spec, member, host)),
-        );
-    }
+    let hosts = spec
+        .etcd_members()
+        .filter_map(|it| inventory.host(&it.name));
+    let answering = hosts.filter(|host| host.next_start.known().is_some());
+    let mut notes = Vec::from_iter(difference(inventory));
+    notes.extend(answering.flat_map(of_member));
     notes
 }
 
-fn of_member(spec: &ClusterSpec, member: &MemberSpec, host: &HostFacts) -> Vec<Finding> {
-    let name = &member.name;
+/// The finding is a notice, and its advice is for a person. So `doctor --fix` never follows it.
+pub(super) fn difference(inventory: &Inventory) -> Option<Finding> {
+    let drift = inventory.drift.known().filter(|it| it.differs())?;
+    if let Some(refusal) = &drift.refusal {
+        let what = in_one_line(&refusal.what);
+        let message = format!("apply would refuse the cluster file: {what}");
+        // Only the text of the advice is saved, and a saved inventory must give the same finding.
+        let finding = Finding::new(FindingId::SetupDiffers, message);
+        return Some(finding.with_fix(refusal.fix.as_str()));
+    }
+    let finding = Finding::new(FindingId::SetupDiffers, describe_work(drift));
+    Some(
+        finding
+            .with_condition("if the cluster file is right")
+            .with_request(WorkflowRequest::Apply),
+    )
+}
+
+/// Returns the finding for a cluster that may differ from its file in more than was found.
+pub(super) fn not_compared(inventory: &Inventory) -> Option<Finding> {
+    let why = in_one_line(inventory.drift.known()?.unknown.as_ref()?);
+    let message = format!("the cluster was not fully compared with its file: {why}");
+    Some(Finding::new(FindingId::EtcdNotChecked, message))
+}
+
+fn describe_work(drift: &Drift) -> String {
+    let describe = |phase: &DuePhase| {
+        if phase.nodes.is_empty() {
+            return phase.title.clone();
+        }
+        let nodes = some_of(phase.nodes.iter().map(String::as_str));
+        format!("{} ({nodes})", phase.title)
+    };
+    let phases = Vec::from_iter(drift.phases.iter().map(describe)).join("; ");
+    let mut message = format!("the cluster differs from its file, and apply would {phases}");
+    if !drift.effects.is_empty() {
+        let effects = drift.effects.join(" ");
+        message += &format!(". Afterwards: {}", effects.trim_end_matches('.'));
+    }
+    message
+}
+
+fn in_one_line(text: &str) -> String {
+    Vec::from_iter(text.lines()).join("; ")
+}
+
+fn of_member(host: &HostFacts) -> Vec<Finding> {
+    let name = &host.name;
     if let Some(why) = host.setup.failure() {
         let message = format!("{name} was not compared with the cluster file: {why}");
         return vec![Finding::new(FindingId::EtcdNotChecked, message)];
@@ -32,11 +75,6 @@ fn of_member(spec: &ClusterSpec, member: &MemberSpec, host: &HostFacts) -> Vec<F
         return Vec::new();
     };
     let mut notes = Vec::new();
-    let differences = differences(spec, member, setup).join("; ");
-    if !differences.is_empty() {
-        let message = format!("{name} differs from the cluster file: {differences}");
-        notes.push(Finding::new(FindingId::SetupDiffers, message));
-    }
     if !setup.unresolved.is_empty() {
         let flags = setup.unresolved.join(", --");
         let message =
@@ -52,53 +90,4 @@ fn of_member(spec: &ClusterSpec, member: &MemberSpec, host: &HostFacts) -> Vec<F
         notes.push(Finding::new(FindingId::RestartPending, message));
     }
     notes
-}
-
-fn differences(spec: &ClusterSpec, member: &MemberSpec, setup: &EtcdSetup) -> Vec<String> {
-    let mut found = Vec::new();
-    match (spec.is_static_pod(member), &setup.unit) {
-        (true, Some(_)) => found.push("it is a service, not a static pod".to_owned()),
-        (false, None) => found.push("it is a static pod: set etcd.staticPod to true".to_owned()),
-        _ => {}
-    }
-    for (flag, declared) in [
-        ("name", member.etcd_name().to_owned()),
-        ("advertise-client-urls", spec.client_url(member).to_string()),
-        (
-            "initial-advertise-peer-urls",
-            spec.peer_url(member).to_string(),
-        ),
-    ] {
-        let value = setup.settings.get(flag);
-        let value = value.filter(|list| list.split(',').all(|url| url.trim() != declared));
-        found.extend(value.map(|value| format!("--{flag} is {value}, not {declared}")));
-    }
-    let cert = |kind| {
-        let relative = leaf_paths_of(spec, member, kind).cert;
-        file_in(&spec.pki.host_dir, &spec.pki, &relative)
-    };
-    for (flag, declared) in [
-        ("data-dir", spec.data_dir(&member.name).to_owned()),
-        ("cert-file", cert(CertificateKind::Server)),
-        ("peer-cert-file", cert(CertificateKind::Peer)),
-    ] {
-        let path = setup
-            .file(flag)
-            .filter(|path| *path != declared)
-            .map(Path::display);
-        found.extend(path.map(|path| format!("--{flag} is {path}, not {}", declared.display())));
-    }
-    let extra = spec
-        .etcd
-        .extra_args
-        .iter()
-        .filter(|_| !setup.settings.is_empty());
-    let lacking = extra.filter(|argument| !setup.settings.contains_key(&argument.name));
-    found.extend(lacking.map(|argument| format!("it lacks --{}", argument.name)));
-    // A new service inherits the flags of a running one, but a new pod does not.
-    if setup.unit.is_none() {
-        let undeclared = setup.undeclared_shared_flags(spec).into_iter();
-        found.extend(undeclared.map(|flag| format!("it has --{flag}, which etcd.extraArgs lacks")));
-    }
-    found
 }

@@ -27,6 +27,7 @@ impl Overview {
     pub fn needs() -> Vec<Part> {
         let own = [
             Part::NextStarts,
+            Part::Drift,
             Part::Apiservers,
             Part::Leases,
             Part::ControlPlane,

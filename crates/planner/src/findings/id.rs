@@ -202,11 +202,11 @@ finding_ids! {
     MemberSeenElsewhere "member-seen-elsewhere" Etcd Notice;
     /// The Node of a member is cordoned, not ready or missing.
     MemberNodeNotReady "member-node-not-ready" Etcd Notice;
-    /// A member's files differ from the cluster file.
+    /// The cluster differs from its file: `apply` would change something, or refuse a field.
     SetupDiffers "setup-differs" Etcd Notice;
     /// A member's files have changed since it started.
     RestartPending "restart-pending" Etcd Notice;
-    /// Something about the members could not be checked.
+    /// Something about the members could not be checked, or the cluster could not be compared with its file.
     EtcdNotChecked "etcd-not-checked" Etcd Notice;
     /// A master lacks a certificate, a key or another file that its control plane needs. This is
     /// critical if all masters do.

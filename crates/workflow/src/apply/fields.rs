@@ -41,6 +41,11 @@ pub(super) fn explain(spec: &Cluster, error: ObserveError) -> ObserveError {
     if matches!(&error, ObserveError::Refused(refusal) if !fields::may_hide_a_field(refusal)) {
         return error;
     }
+    why_not_found(spec).map_or(error, ObserveError::from)
+}
+
+/// Compares the file with the hosts' files alone, so no server has to answer.
+pub(super) fn why_not_found(spec: &Cluster) -> Option<Refusal> {
     let mut inventory = Inventory::new(Some(spec.spec.clone()), Timestamp::now());
     let setups = parallel_map(reachable_with(spec, Role::Etcd), |member| {
         let setup = read_setup(spec, member, &spec.node(member)).ok()??;
@@ -51,7 +56,7 @@ pub(super) fn explain(spec: &Cluster, error: ObserveError) -> ObserveError {
             host.setup = Fact::Known(setup);
         }
     }
-    fields::why_not_found(&inventory, &read_masters(spec)).map_or(error, ObserveError::from)
+    fields::why_not_found(&inventory, &read_masters(spec))
 }
 
 fn reachable_with(spec: &Cluster, role: Role) -> Vec<&MemberSpec> {

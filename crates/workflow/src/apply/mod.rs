@@ -13,6 +13,7 @@ pub(crate) mod check_hosts;
 mod components;
 pub(crate) mod create;
 mod declare;
+mod drift;
 mod encryption;
 pub(crate) mod endpoint;
 mod etcd_changes;
@@ -61,6 +62,7 @@ use crate::request::{ApiserverRequest, MemberAddRequest, MemberRemoveRequest};
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
 
+pub use drift::compare_with_file;
 pub use first_request::first_request;
 pub use named_files::read_inputs;
 pub use verify::{Verdict, dependents, verify};

@@ -42,6 +42,9 @@ pub(super) async fn plan_all(
     access: &ClusterAccess,
 ) -> Result<MemberChange<Phase>, ObserveError> {
     works.retain(|work| request.repaired.is_none() || repair::needs(work));
+    if let Some(broken) = &request.repaired {
+        tracing::info!(?broken, "a repair skips the phases that change other nodes");
+    }
     let mut parts = Vec::from_iter(works.iter().flat_map(Work::needs).copied());
     parts.retain(|part| *part != SetupPart::Newcomers);
     Box::pin(setup::add_from_api(request, &parts, &mut observed)).await?;

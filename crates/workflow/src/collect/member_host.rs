@@ -33,7 +33,7 @@ pub(super) fn add(spec: &Cluster, member: &MemberSpec, parts: &[Part], host: &mu
     if let Some(setup) = setup {
         host.process = process(&node, setup).unwrap_or_else(|error| Fact::read(Err(error)));
     }
-    if parts.contains(&Part::StartFiles) {
+    if parts.contains(&Part::StartFiles) || parts.contains(&Part::Drift) {
         host.start_file = Fact::read(
             setup
                 .map(|setup| start_file(spec, &node, setup))

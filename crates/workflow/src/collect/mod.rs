@@ -39,6 +39,7 @@ use etcdha_clients::apiserver::with_quick_reads;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::{Fact, Inventory, Part};
 use etcdha_model::etcd::{ClusterError, ErrorClass};
+use etcdha_planner::commands::apply::drift;
 use etcdha_planner::simulator::changes_members;
 use etcdha_steps::Step;
 use jiff::Timestamp;
@@ -219,6 +220,7 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
         thread::scope(|scope| join(scope.spawn(|| collector.has_kubeadm_objects(&inventory))));
     collector.add_flawed_tls_files(&mut inventory);
     inventory.signing_key = collector.signing_key(&inventory);
+    collector.add_drift(&mut inventory);
     tracing::debug!(?parts, elapsed = ?begin.elapsed(), "collected the inventory");
     Collection {
         inventory,
@@ -265,6 +267,16 @@ impl Collector<'_> {
             Purpose::Report => self.runtime.block_on(with_quick_reads(requests)),
             Purpose::Verdict | Purpose::Change | Purpose::Removal => {
                 self.runtime.block_on(requests)
+            }
+        }
+    }
+
+    fn add_drift(&self, inventory: &mut Inventory) {
+        inventory.drift = self.when(Part::Drift, |_| Fact::Known(drift::of_members(inventory)));
+        // These texts are never saved, so no finding may depend on them.
+        if !self.wants(Part::StartFiles) {
+            for host in &mut inventory.hosts {
+                host.start_file = Fact::NotCollected;
             }
         }
     }

@@ -11,7 +11,7 @@ use etcdha_inventory::needed_files::NeededFiles;
 use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
 use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
-use etcdha_model::PkiSpec;
+use etcdha_model::{FileText, PkiSpec};
 use etcdha_planner::commands::apply::masters::{pod_of, text_of};
 use etcdha_steps::KUBELET_CONF;
 

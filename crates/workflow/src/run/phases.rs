@@ -109,7 +109,10 @@ impl<P: Phase> Phases<P> {
             }
             let shown = planned.plan.notes.clone();
             if is_outdated {
-                tracing::debug!(phase = planned.plan.headline, "planning the phase again");
+                tracing::info!(
+                    phase = planned.plan.headline,
+                    "planning the phase again, because the hosts have changed"
+                );
                 (run, planned) = run.plan_next(Box::pin(phase.plan_now(shared))).await?;
             }
             for warning in planned.plan.warnings().filter(|it| !shown.contains(it)) {

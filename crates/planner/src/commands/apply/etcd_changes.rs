@@ -41,8 +41,11 @@ pub(super) fn due(inventory: &Inventory, options: &Options) -> Result<Vec<EtcdCh
     if running.iter().all(|release| release <= declared)
         && (was_upgrading || running.iter().any(|release| release < declared))
     {
+        let running = Vec::from_iter(running.iter().map(ToString::to_string));
+        tracing::info!(?running, %declared, was_upgrading, "an upgrade of etcd is due");
         return Ok(vec![EtcdChange::Release, EtcdChange::Settings]);
     }
+    tracing::info!(%declared, "skipping the upgrade: no member is older, or one is newer");
     let is_due = interrupted.is_some() || !differing(inventory)?.is_empty();
     Ok(Vec::from_iter(is_due.then_some(EtcdChange::Settings)))
 }
@@ -93,15 +96,22 @@ pub fn differing(inventory: &Inventory) -> Result<Vec<(NodeName, FlagChanges)>, 
             .voters()
             .find(|voter| is_listed_as(spec, member, voter));
         let Some(release) = listed.and_then(MemberView::release) else {
+            tracing::info!(node = %member.name, "its settings are not compared: no voter answers there");
             continue;
         };
         let host = match MemberHost::of(require_host(inventory, &member.name)?) {
             Ok(host) => host,
             Err(refusal) if refusal.id == RefusalId::FactUnknown => return Err(refusal),
-            Err(_) => continue,
+            Err(refusal) => {
+                tracing::info!(node = %member.name, why = %refusal.id, "its settings are not compared: it can't be restarted");
+                continue;
+            }
         };
         let release = release.max(spec.etcd.version.clone());
         let flags = settings_edit(spec, &host, &release)?.flags;
+        // The values may be secret.
+        let names = Vec::from_iter(flags.keys());
+        tracing::info!(node = %member.name, differing = ?names, "compared etcd's settings with the file");
         if !flags.is_empty() {
             found.push((member.name.clone(), flags));
         }

@@ -186,7 +186,9 @@ fn last_phases(
     inventory: &Inventory,
 ) -> Result<Vec<Work>, Refusal> {
     let mut phases = vec![Work::Nodes(Stage::MemberCertificates)];
-    if !request.add.existing.no_restart {
+    if request.add.existing.no_restart {
+        tracing::info!("skipping the upgrade and etcd's settings: restarts are not allowed");
+    } else {
         let changes = etcd_changes::due(inventory, options)?;
         // The plan that creates a cluster has announced neither an upgrade nor its snapshot.
         if !(request.is_new && changes.contains(&EtcdChange::Release)) {
@@ -223,6 +225,13 @@ fn departures(
         let name = &absent.member.name;
         let listed = absent::member_of(spec, absent, view);
         let has_etcd = absent.host == AbsentHost::Joined { has_etcd: true };
+        tracing::info!(
+            node = %name,
+            host = ?absent.host,
+            is_member = listed.is_some(),
+            is_healthy = listed.is_some_and(MemberView::is_healthy),
+            "planning how an absent node leaves"
+        );
         if absent.has_joined() {
             phases.push(Work::Nodes(Stage::Drain(name.clone())));
         }
@@ -280,6 +289,15 @@ fn growth(
         Topology::External => (grows || view.members.iter().all(MemberView::is_healthy))
             .then_some(Work::UseAllMembers),
     };
+    tracing::info!(
+        is_due = last.is_some(),
+        topology = ?spec.topology,
+        masters,
+        grows,
+        could_bootstrap = has_due_restart,
+        no_restart = options.existing.no_restart,
+        "decided on the restart of members or apiservers that lack the other members"
+    );
     add.existing.no_restart = true;
     add.existing.restart_follows = matches!(last, Some(Work::Add(_)));
     phases.extend(grows.then_some(Work::Add(add)));
@@ -297,10 +315,17 @@ fn joining(
     let mut phases = Vec::new();
     let mut add = options.clone();
     for (member, is_set_up) in hosts {
-        match view
+        let listed = view
             .voters()
-            .find(|voter| is_listed_as(spec, member, voter))
-        {
+            .find(|voter| is_listed_as(spec, member, voter));
+        tracing::info!(
+            node = %member.name,
+            votes = listed.is_some(),
+            is_healthy = listed.is_some_and(MemberView::is_healthy),
+            is_set_up,
+            "a member joins unless it votes, and is healthy or has its files"
+        );
+        match listed {
             Some(voter) if voter.is_healthy() || *is_set_up => continue,
             // Its host was reinstalled.
             Some(_) => phases.push(Work::Remove {

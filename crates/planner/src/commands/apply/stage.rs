@@ -179,6 +179,7 @@ impl Stage {
         if let Some(broken) = &request.repaired {
             repair::limit(&mut plan, self, broken);
         }
+        super::decisions::log(self, request, &plan);
         Ok(Plan {
             headline: self.headline().to_owned(),
             ..plan

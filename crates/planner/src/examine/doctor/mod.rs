@@ -29,8 +29,8 @@ use etcdha_inventory::{Expiry, Inventory, JobRun, Part};
 use etcdha_model::{ClusterSpec, counted};
 use jiff::Timestamp;
 
-use super::advice;
 use super::overview::Overview;
+use super::{advice, drift};
 use crate::findings::{Danger, Finding, FindingId, grouped};
 
 pub use kubeconfigs::expired_kubeconfig;
@@ -100,8 +100,12 @@ impl Examination {
         found.add_kubeconfigs(inventory);
         match Overview::of(inventory) {
             Some(overview) => found.add_overview(overview, inventory, spec),
-            None => found.add_outage(inventory),
+            None => {
+                found.add_outage(inventory);
+                found.findings.extend(drift::difference(inventory));
+            }
         }
+        found.findings.extend(drift::not_compared(inventory));
         found.add_damaged_files(inventory, spec);
         found.add_programs(inventory, spec);
         found.add_lint(inventory);

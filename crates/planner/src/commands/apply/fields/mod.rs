@@ -2,8 +2,7 @@
 //!
 //! Invariant: a file that describes the cluster is never refused. So only the keys that the file has
 //! are compared, what is unknown is no difference, and a setting that all hosts share differs only if
-//! none of them has it. `discover` takes such a setting from one host, and `doctor` reports hosts that
-//! differ from each other.
+//! none of them has it. `discover` takes such a setting from one host.
 
 mod etcd;
 mod kubernetes;
@@ -86,6 +85,11 @@ pub fn check(
     if let Some(nodes) = nodes {
         found.extend(kubernetes::of_running(spec, nodes, masters, kubeadm));
     }
+    tracing::info!(
+        differing = ?Vec::from_iter(found.iter().map(|it| &it.field)),
+        no_restart,
+        "compared the fields that apply can't change"
+    );
     if !no_restart {
         return refusal(found).map_or(Ok(Vec::new()), Err);
     }

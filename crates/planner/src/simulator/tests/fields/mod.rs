@@ -1,5 +1,7 @@
 //! Sets, changes and deletes every field of the cluster file on a running cluster, and compares what
-//! `apply` does with `tests/examples/fields.yaml`.
+//! `apply` does with `tests/examples/fields.yaml`. `drift.rs` asks `doctor` about each of these edits.
+
+mod drift;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,7 +17,7 @@ use etcdha_model::systemd::{Service, ServiceFile, Specifiers};
 use etcdha_model::{ClusterSpec, MemberSpec, ProxyMode, Refusal};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateKind, LeafRequest, issue_leaf};
-use etcdha_steps::FileExpectation;
+use etcdha_steps::{FileExpectation, Plan};
 use serde_json::{Value, json};
 
 use super::certificates::clusters::{ca, key, subject};
@@ -25,7 +27,7 @@ use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_to};
 use crate::commands::apply::inputs::{InputFiles, input_paths, parse_inputs};
 use crate::commands::apply::order::{self, OrderRequest, Work};
 use crate::commands::apply::tests::{join, request, stock};
-use crate::commands::apply::{ApplyFacts, facts, fields, preflight};
+use crate::commands::apply::{ApplyFacts, facts, fields, preflight, repair};
 use crate::member_files::{pod_config, unit_config};
 use crate::request::AddRequest;
 use crate::{Options, Request, commands};
@@ -239,8 +241,9 @@ impl Cluster {
         let spec = parse(file)?;
         let said = |it: Refusal| format!("{}; {}", it.what, it.fix);
         let mut after = self.clone();
-        let first = after.run(&spec).map_err(said)?;
-        match after.run(&spec).map_err(said) {
+        let mut run = || after.run(&spec, false).map(|plan| plan.steps.len());
+        let first = run().map_err(said)?;
+        match run().map_err(said) {
             Ok(0) => *self = after,
             second => panic!("the second run gives {second:?} for {file}"),
         }
@@ -287,13 +290,18 @@ impl Cluster {
         preflight::check(spec, nodes, &[]).map(drop)
     }
 
-    fn run(&mut self, spec: &ClusterSpec) -> Result<usize, Refusal> {
+    /// Returns the plan that was carried out. `is_repair` runs it as `doctor --fix` does.
+    fn run(&mut self, spec: &ClusterSpec, is_repair: bool) -> Result<Plan, Refusal> {
         self.observe(spec)?;
         let mut planning = request();
         planning.spec = spec.clone();
         planning.request.allows_pause = true;
         planning.request.inputs = parse_inputs(spec, &input_files(spec))?;
-        self.check_fields(&planning.request.inputs.kubeadm, false)?;
+        if !is_repair {
+            self.check_fields(&planning.request.inputs.kubeadm, false)?;
+        } else if let Some(nodes) = &self.0.nodes {
+            planning.request.repaired = Some(repair::broken_nodes(spec, nodes)?);
+        }
         let options = Options {
             allow_quorum_risk: true,
             ..Options::default()
@@ -310,8 +318,11 @@ impl Cluster {
             let hosts = Vec::from_iter(spec.etcd_members().map(|it| (it.clone(), true)));
             order::of_etcd_only(&ordering, &options, &self.0.inventory, &hosts, &[])?
         };
-        let mut count = 0;
-        for work in phases {
+        let mut whole = Plan::default();
+        for work in phases
+            .into_iter()
+            .filter(|it| !is_repair || repair::needs(it))
+        {
             let turns = |request: Request| commands::plan(&request, &options, &self.0.inventory);
             let plan = match work {
                 Work::Nodes(stage) => stage.plan(&planning, &self.0),
@@ -323,10 +334,10 @@ impl Cluster {
                 }
                 other => panic!("{other:?}"),
             }?;
-            count += plan.steps.len();
             self.0 = std::mem::take(&mut self.0).predict(&plan.steps);
+            whole.append_phase(plan);
         }
-        Ok(count)
+        Ok(whole)
     }
 }
 

@@ -1,0 +1,45 @@
+//! Asks `apply` for its plan, to tell `doctor` whether the cluster differs from its file. Read-only.
+
+use std::error::Error;
+
+use etcdha_clients::apiserver::with_quick_reads;
+use etcdha_inventory::Inventory;
+use etcdha_inventory::drift::Drift;
+use etcdha_planner::commands::apply::drift;
+
+use super::{ApplyRequest, fields, plan, read_inputs};
+use crate::ObserveError;
+
+/// Plans as a dry run does, unless the `inventory` of `doctor` shows that this would prove nothing.
+/// A failure is part of the answer.
+pub async fn compare_with_file(request: ApplyRequest, inventory: &Inventory) -> Drift {
+    let planned = match drift::obstacle(inventory) {
+        Some(why) => {
+            tracing::info!(%why, "apply is not asked for its plan");
+            let cause =
+                drift::is_not_found(inventory).then(|| fields::why_not_found(&request.spec));
+            cause
+                .flatten()
+                .map_or(Drift::unknown(why), drift::of_refusal)
+        }
+        None => match with_quick_reads(Box::pin(dry_run(request))).await {
+            Ok(planned) => planned,
+            Err(ObserveError::Refused(refusal)) => drift::of_refusal(refusal),
+            Err(error) => Drift::unknown(match error.source() {
+                Some(source) => format!("{error}: {source}"),
+                None => error.to_string(),
+            }),
+        },
+    };
+    drift::completed(planned, inventory)
+}
+
+async fn dry_run(mut request: ApplyRequest) -> Result<Drift, ObserveError> {
+    request.inputs = read_inputs(&request.spec)?;
+    // Nobody applies this plan, and a refusal that only asks for consent would hide it.
+    request.is_reviewed = true;
+    request.remove.allow_quorum_risk = true;
+    request.add.allow_two = true;
+    request.add.request.allow_two = true;
+    Ok(drift::of_plan(&Box::pin(plan(request)).await?.plan))
+}
