@@ -11,6 +11,16 @@ impl Guide {
         Guide(fs::read_to_string(docs.join(page)).unwrap())
     }
 
+    /// The part of the page under this heading of the second level.
+    #[track_caller]
+    pub(crate) fn section(&self, heading: &str) -> Guide {
+        let mut sections = self.0.split("\n## ");
+        let Some(section) = sections.find(|text| text.lines().next() == Some(heading)) else {
+            panic!("the page has no section {heading}");
+        };
+        Guide(section.to_owned())
+    }
+
     fn blocks(&self) -> impl Iterator<Item = &str> {
         self.0.split("```").skip(1).step_by(2)
     }

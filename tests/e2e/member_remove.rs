@@ -108,9 +108,10 @@ async fn a_corrupt_member_is_replaced_as_the_refusal_says(cluster: &Cluster) {
     let log = "/var/lib/etcd/member/wal/0000000000000000-0000000000000000.wal";
     fs::write(m2.path(log), [0x55; 4096]).unwrap();
     m2.start().unwrap();
-    let page = Guide::read("emergency/full.md");
+    let page = Guide::read("emergency/members.md").section("A member's data is corrupt");
     for command in ["etcd disarm", "member replace"] {
-        cluster.run_expecting(0, &guide::words(&page.confirmed(command)));
+        let line = page.confirmed(command).replace("m1", "m2");
+        cluster.run_expecting(0, &guide::words(&line));
     }
     assert_ne!(cluster.members()[1]["id"], id);
     let aside = format!("/var/lib/etcd/.etcdha-removed-{id}/member/snap/db");
@@ -201,7 +202,7 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
 fn a_host_that_is_down_is_left_for_later(cluster: &Cluster) {
     let m2 = cluster.host("m2");
     m2.kill_all();
-    let page = Guide::read("emergency/master-died.md");
+    let page = Guide::read("emergency/members.md");
     let [remove, add] =
         ["member remove", "member add"].map(|it| page.confirmed(it).replace("m1", "m2"));
     // etcd decides whether the other two are enough.

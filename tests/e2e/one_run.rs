@@ -14,7 +14,7 @@ use crate::node_check::{SETTINGS, host_to_prepare};
 use crate::operator::expect_code;
 use crate::support::{PROGRAM, TIMEOUT};
 
-const PAGE: &str = "emergency/interrupted.md";
+const PAGE: &str = "emergency/doctor.md";
 const REPLACE: [&str; 4] = ["member", "replace", "m3", "--yes"];
 
 /// A second operator on the same machine, with a state directory of their own.

@@ -168,7 +168,7 @@ async fn one_disk_of_three_is_enough_to_recover() {
     cluster.assert_has_writes("m1", &acked).await;
     assert!(recover(&cluster, 0, &["rescued.db"]).contains("Nothing to do"));
     // Of the page's two hosts, only m3 was left out here.
-    let add = Guide::read("emergency/quorum-lost.md").confirmed("member add");
+    let add = Guide::read("emergency/restore.md").confirmed("member add");
     cluster.run_expecting(0, &guide::words(&add.replace(" m2", "")));
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
     cluster.assert_has_writes("m3", &acked).await;

@@ -22,7 +22,7 @@ fn listed(masters: &Masters) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The manual procedure of docs/guides/topology.md: remove the member first, then stop it.
+/// The manual procedure of docs/guides/nodes.md: remove the member first, then stop it.
 fn remove_by_hand(masters: &Masters, name: &str, via: &str) {
     let members = listed(masters);
     let (_, id) = members.iter().find(|(member, _)| member == name).unwrap();

@@ -19,7 +19,7 @@ fn renumber_and_declare(hosts: &Masters, name: &str) {
 }
 
 fn documented_update() -> String {
-    Guide::read("emergency/address-changed.md").confirmed("member update")
+    Guide::read("emergency/members.md").confirmed("member update")
 }
 
 /// Both kubelets work, and kube-proxy and joining nodes know the new address.

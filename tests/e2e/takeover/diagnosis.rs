@@ -14,7 +14,7 @@ const CERTIFICATES: &str = "/etc/ssl/etcd/ssl";
 
 /// Waits until `status` names the cause, and the advice after it.
 fn diagnosed(cluster: &Installed, cause: &str, advice: &str) {
-    let status = Guide::read("emergency/member-does-not-start.md").command("status");
+    let status = Guide::read("emergency/members.md").command("status");
     wait::until(cause, TIMEOUT, || {
         let output = capture(&mut cluster.hosts.etcdha(&words(&status)))?;
         let text = Vec::from_iter((output.stdout + &output.stderr).split_whitespace()).join(" ");

@@ -75,7 +75,7 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
         advice.contains("holds no member's data; fix: etcdha apply"),
         "{advice}"
     );
-    let apply = Guide::read("emergency/master-died.md").confirmed("apply");
+    let apply = Guide::read("emergency/members.md").confirmed("apply");
     let prediction = Prediction::of_apply(masters);
     let output = masters.run_expecting(0, &words(&apply)).stdout;
     prediction.assert_came_true(masters, &output);
@@ -238,7 +238,7 @@ fn no_write_to_the_first_master_fails_during_apply(masters: &Masters) {
     let m1 = masters.host("m1");
     let server = format!("--server=https://{}:6443", m1.address());
     let kubelet = read(m1, "/etc/kubernetes/kubelet.conf");
-    let line = Guide::read("start/one-to-three.md").confirmed("apply");
+    let line = Guide::read("start/kubernetes.md").confirmed("apply");
     let prediction = Prediction::of_apply(masters);
     std::thread::scope(|scope| {
         let apply = scope.spawn(|| masters.run_expecting(0, &words(&line)));
@@ -375,7 +375,7 @@ pub(crate) fn interrupt_every_step(masters: &Masters, command: &str, fault: Faul
     assert!(seen.len() > 15, "{seen:?}");
 }
 
-/// The cluster, and the file that the first command of docs/start/one-to-three.md writes.
+/// The cluster, and the file that the first command of docs/start/kubernetes.md writes.
 fn stock(names: &[&str]) -> Masters {
     let masters = with_encryption(names);
     let workers = [masters.host("m3"), masters.host("w1")];
@@ -403,7 +403,7 @@ pub(super) fn with_encryption(names: &[&str]) -> Masters {
 }
 
 pub(super) fn discover_as_documented(masters: &Masters) {
-    let mut line = Guide::read("start/one-to-three.md").command("discover");
+    let mut line = Guide::read("start/kubernetes.md").command("discover");
     for (number, name) in (11..).zip(NAMES) {
         let address = masters.host(name).address().to_string();
         line = line.replace(&format!("10.0.0.{number}"), &address);

@@ -188,7 +188,7 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
     );
     bad_input_changes_nothing(masters, outside);
 
-    let page = Guide::read("start/bare-hosts.md");
+    let page = Guide::read("start/kubernetes.md");
     let output = masters.run_expecting(0, &words(&page.confirmed("apply")));
     assert!(
         !format!("{output:?}").contains("has restarted"),

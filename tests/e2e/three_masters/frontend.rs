@@ -50,7 +50,7 @@ fn declare(masters: &Masters, names: &[&str]) {
     std::fs::write(&path, text).unwrap();
 }
 
-/// Follows "With a new cluster" of docs/guides/endpoint.md, up to `kubeadm init`.
+/// Follows "Create a cluster with kubeadm" of docs/guides/kubeadm.md, up to `kubeadm init`.
 fn prepare() -> Masters {
     let hosts = BedConfig::new(PROGRAM).systemd_hosts(&MASTERS);
     let mut masters = Masters::booted(hosts.systemd_hosts(&["w1"]));

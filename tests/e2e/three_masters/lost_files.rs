@@ -11,9 +11,10 @@ use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
 
-/// Returns the page's command number `index`, for the backups of these tests.
+/// Returns the section's command number `index`, for the backups of these tests.
 fn documented(index: usize) -> String {
-    let line = Guide::read("emergency/files-lost.md")
+    let line = Guide::read("emergency/restore.md")
+        .section("A host has lost files")
         .commands("restore")
         .remove(index);
     line.replace("s3://etcd-backups/prod/", "backups/")

@@ -16,7 +16,6 @@ use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
 
-const PAGE: &str = "emergency/all-masters-lost.md";
 pub(super) const APISERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 const WIPE_ETCD: &str = "systemctl disable --now etcd && rm -r /etc/etcd /etc/kubernetes/pki \
                          /var/lib/etcd /var/lib/etcdha /etc/systemd/system/etcd.service";
@@ -26,9 +25,10 @@ pub(super) struct Before {
     container: String,
 }
 
-/// Returns the page's command number `index`, for the backups of these tests.
+/// Returns the section's command number `index`, for the backups of these tests.
 fn documented(index: usize) -> String {
-    let line = Guide::read(PAGE).commands("restore").remove(index);
+    let section = Guide::read("emergency/restore.md").section("All hosts are lost");
+    let line = section.commands("restore").remove(index);
     line.replace("s3://etcd-backups/prod/", "backups/")
 }
 

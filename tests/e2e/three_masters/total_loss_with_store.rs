@@ -59,7 +59,7 @@ fn three_masters_come_back_elsewhere_with_all_but_the_last_seconds() {
     }
     fs::remove_file(masters.file("etcdha.yaml")).unwrap();
 
-    let page = Guide::read("emergency/all-masters-lost.md");
+    let page = Guide::read("emergency/restore.md").section("All hosts are lost");
     let mut line = page
         .commands("restore")
         .remove(1)

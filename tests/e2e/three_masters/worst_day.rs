@@ -25,10 +25,8 @@ pub(super) fn run() -> String {
 
 /// Runs a command as a page prints it. Only the addresses and the login are the test's, and `--yes`
 /// stands for the answer at the terminal.
-fn follow(masters: &Masters, page: &str, command: &str) -> Output {
-    let mut line = Guide::read(page)
-        .command(command)
-        .replace("root@", "admin@");
+fn follow(masters: &Masters, page: &Guide, command: &str) -> Output {
+    let mut line = page.command(command).replace("root@", "admin@");
     for (number, name) in (11..).zip(NAMES) {
         let address = masters.host(name).address().to_string();
         line = line.replace(&format!("10.0.0.{number}"), &address);
@@ -44,7 +42,9 @@ fn follow(masters: &Masters, page: &str, command: &str) -> Output {
 fn main_job(masters: &Masters) {
     let workers = [masters.host("m2"), masters.host("m3")];
     masters.join().workers(&workers).unwrap();
-    let guide = |command| follow(masters, "guides/members.md", command);
+    let page =
+        Guide::read("guides/nodes.md").section("Change only the etcd of a Kubernetes cluster");
+    let guide = |command| follow(masters, &page, command);
     let manifest = masters.host("m1").manifest_path("kube-apiserver.yaml");
     let before = fs::read(&manifest).unwrap();
     guide("discover");
@@ -77,13 +77,13 @@ fn overwrite_data(host: &Host) {
 
 fn damaged_data_is_restored(masters: &Masters) -> u64 {
     create(masters, "saved");
-    follow(masters, "guides/backups.md", "snapshot save");
+    follow(masters, &Guide::read("guides/backups.md"), "snapshot save");
     create(masters, "unsaved");
     power_cut(masters, &NAMES, |host| {
         overwrite_data(host);
     });
     let start = Instant::now();
-    let page = "emergency/restore.md";
+    let page = &Guide::read("emergency/restore.md");
     follow(masters, page, "restore backups/");
     let took = served_by_all(masters, "saved", start);
     assert!(!has(masters, "m1", "unsaved"));
@@ -102,7 +102,7 @@ fn one_good_disk_is_recovered(masters: &Masters) -> u64 {
         }
     });
     let start = Instant::now();
-    let output = follow(masters, "emergency/quorum-lost.md", "recover").stderr;
+    let output = follow(masters, &Guide::read("emergency/restore.md"), "recover").stderr;
     // The two lost disks were a majority, and may have had more.
     assert!(output.contains("may be missing"), "{output}");
     served_by_all(masters, "late", start)
@@ -125,8 +125,8 @@ fn an_emptied_first_master_is_replaced(masters: &Masters) -> u64 {
         m1.check(&grep)
     })
     .unwrap();
-    let page = "emergency/master-died.md";
-    let status = Guide::read(page).command("status");
+    let page = &Guide::read("emergency/members.md");
+    let status = page.command("status");
     let output = masters.run_expecting(5, &words(&status)).stdout;
     assert!(output.contains("etcdha member replace m1"), "{output}");
     assert!(!output.contains("To stop"), "{output}");

@@ -124,7 +124,7 @@ async fn a_removed_first_member_returns_empty(cluster: &Cluster) {
     let output = complaint(cluster);
     assert!(output.contains("stop the etcd on m1 now"), "{output}");
     assert!(output.contains("etcdha node clean m1"), "{output}");
-    let clean = Guide::read("emergency/master-died.md").confirmed("node clean");
+    let clean = Guide::read("emergency/members.md").confirmed("node clean");
     cluster.run_expecting(0, &words(&clean));
     assert_retired(m1);
     cluster.run_expecting(0, &["member", "add", "m1", "--yes"]);
