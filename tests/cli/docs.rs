@@ -170,12 +170,11 @@ fn help_lines_fit_on_the_screen() {
     }
 }
 
-/// Table rows can't be wrapped, and `demo.md` shows output as it was printed.
+/// Table rows can't be wrapped.
 #[test]
 fn pages_wrap_at_100_columns() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut pages = manual();
-    pages.retain(|page| !page.ends_with("demo.md"));
+    let pages = manual();
     assert!(pages.contains(&root.join("README.md")), "{pages:?}");
     for page in pages {
         let text = std::fs::read_to_string(&page).unwrap();
