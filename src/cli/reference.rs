@@ -1,4 +1,5 @@
-//! The command reference: one Markdown page per command, generated from the same tree as the help.
+//! The command reference: one Markdown page per top-level command, generated from the same tree as
+//! the help.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use super::command::tree;
 /// One page of the reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// File name, such as `config-check.md`.
+    /// File name, such as `member.md`.
     pub name: String,
     /// Markdown.
     pub text: String,
@@ -39,9 +40,9 @@ pub fn reference() -> Vec<Page> {
     }
     let mut shared: Vec<_> = shared.into_values().map(|(flag, _)| flag).collect();
     shared.sort();
-    let pages = commands
-        .into_iter()
-        .map(|(path, command)| page(&path, command, &shared));
+    // The commands of a group follow each other in the tree, and share the second word of the path.
+    let groups = commands.chunk_by(|(a, _), (b, _)| a.get(1) == b.get(1));
+    let pages = groups.map(|group| page(group, &shared));
     pages.chain([shared_page(&shared)]).collect()
 }
 
@@ -79,7 +80,20 @@ impl Flag {
     }
 }
 
-fn page(path: &[String], command: Command, shared: &[&Flag]) -> Page {
+/// The page of a top-level command, which comes first in `group`, and of all commands below it.
+fn page(group: &[(Vec<String>, Command)], shared: &[&Flag]) -> Page {
+    let (_, top) = &group[0];
+    let sections: Vec<_> = group
+        .iter()
+        .map(|(path, command)| section(path, command.clone(), shared))
+        .collect();
+    Page {
+        name: format!("{}.md", top.get_name()),
+        text: sections.join("\n"),
+    }
+}
+
+fn section(path: &[String], command: Command, shared: &[&Flag]) -> String {
     let title = path.join(" ");
     let is_shared = |arg: &Arg| Flag::of(arg).filter(|flag| shared.contains(&flag));
     let names: Vec<_> = command
@@ -101,26 +115,20 @@ fn page(path: &[String], command: Command, shared: &[&Flag]) -> Page {
         .render_long_help()
         .to_string();
     let help: Vec<_> = help.lines().map(str::trim_end).collect();
-    let name = match path {
-        [_, parts @ ..] if !parts.is_empty() => parts.join("-"),
-        _ => title.clone(),
-    };
+    let level = if path.len() > 2 { "##" } else { "#" };
     let mut text = format!(
-        "# {title}\n\n```text\n{}\n```\n\n[Shared flags](flags.md):\n",
+        "{level} {title}\n\n```text\n{}\n```\n\n[Shared flags](flags.md):\n",
         help.join("\n").trim_end()
     );
     for line in names.chunks(4) {
         text += &format!("`{}`\n", line.join("` `"));
     }
-    Page {
-        name: format!("{name}.md"),
-        text,
-    }
+    text
 }
 
 fn shared_page(shared: &[&Flag]) -> Page {
     let mut text =
-        "# Shared flags\n\nThe page of each command lists which of these it takes. An environment variable can set\neach of them: `--dry-run` is `ETCDHA_DRY_RUN`. The variable of `--at` is `ETCDHA_AT_MOMENT`.\n`ETCDHA_LOG` filters the logs.\n".to_owned();
+        "# Shared flags\n\nEach command's section lists which of these it takes. An environment variable can set\neach of them: `--dry-run` is `ETCDHA_DRY_RUN`. The variable of `--at` is `ETCDHA_AT_MOMENT`.\n`ETCDHA_LOG` filters the logs.\n".to_owned();
     for group in shared.chunk_by(|a, b| a.heading == b.heading) {
         text += &format!(
             "\n## {}\n\n| Flag | Meaning |\n|---|---|\n",

@@ -9,10 +9,11 @@ use etcdha_manifest::lint;
 use etcdha_model::{ClusterSpec, RefusalId};
 use etcdha_pki::check::Rule;
 use etcdha_planner::findings::FindingId;
+use regex::Regex;
 use serde_json::Value;
 
 use crate::harness::check_document;
-use crate::manual::manual;
+use crate::manual::{manual, product_code, section};
 
 #[test]
 fn the_command_reference_is_the_help_of_every_command() {
@@ -29,7 +30,63 @@ fn the_command_reference_is_the_help_of_every_command() {
     let found: BTreeSet<_> = found
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
-    assert_eq!(found, expected, "a page for each command and nothing else");
+    assert_eq!(found, expected, "a page for each group and nothing else");
+}
+
+#[test]
+fn a_page_of_the_command_reference_has_all_commands_of_its_group() {
+    let pages = reference();
+    let headings = |name: &str| -> Vec<_> {
+        let page = pages.iter().find(|page| page.name == name).unwrap();
+        let lines = page.text.lines();
+        lines.filter(|line| line.starts_with('#')).collect()
+    };
+    assert_eq!(headings("etcdha.md"), ["# etcdha"]);
+    assert_eq!(headings("apply.md"), ["# etcdha apply"]);
+    let snapshot = headings("snapshot.md");
+    assert_eq!(snapshot[0], "# etcdha snapshot");
+    assert!(snapshot.contains(&"## etcdha snapshot save"));
+    assert!(snapshot.contains(&"## etcdha snapshot schedule install"));
+}
+
+/// Each row of the README's figures links to the section of the performance page that has it.
+#[test]
+fn the_figures_of_the_readme_are_those_of_the_performance_page() {
+    let performance = include_str!("../../docs/reference/performance.md");
+    let figures = section(include_str!("../../README.md"), "figures").unwrap();
+    let row = Regex::new(r"docs/reference/performance\.md#([^)]+)\).*\| (.+) \|$").unwrap();
+    let table = figures.lines().filter(|line| line.starts_with('|'));
+    let rows: Vec<_> = table.skip(2).collect();
+    assert!(!rows.is_empty());
+    for line in rows {
+        let found = row.captures(line);
+        let found = found.unwrap_or_else(|| panic!("no link to a section: {line}"));
+        let measured = section(performance, &found[1]).unwrap_or_default();
+        for figure in found[2].split("; ") {
+            // Without the space before it, "5 s" would be found in "35 s".
+            let whole = Regex::new(&format!(r"\s{}\b", regex::escape(figure))).unwrap();
+            assert!(whole.is_match(&measured), "not measured: {line}");
+        }
+    }
+}
+
+#[test]
+fn every_metric_and_alert_is_documented_and_no_other_is() {
+    let names = |pattern: &str, text: &str| -> BTreeSet<String> {
+        let pattern = Regex::new(pattern).unwrap();
+        let found = pattern.captures_iter(text);
+        found.map(|found| found[1].to_owned()).collect()
+    };
+    let page = include_str!("../../docs/reference/metrics.md");
+    let code: String = product_code().into_iter().map(|(_, code)| code).collect();
+    let metrics = names(r#""(etcdha_[a-z_]+)""#, &code);
+    assert!(metrics.contains("etcdha_member_up"), "{metrics:?}");
+    assert_eq!(names(r"`(etcdha_[a-z_]+)`", page), metrics);
+    let alerts = include_str!("../../monitoring/alerts.yml");
+    assert_eq!(
+        names(r"\| `(Etcdha\w+)` \|", page),
+        names(r"- alert: (\w+)", alerts)
+    );
 }
 
 #[test]

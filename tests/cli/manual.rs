@@ -180,7 +180,7 @@ fn no_page_names_an_unknown_command_or_flag() {
 }
 
 /// Returns the source files of the product, each without its tests and comments.
-fn product_code() -> Vec<(PathBuf, String)> {
+pub(crate) fn product_code() -> Vec<(PathBuf, String)> {
     let line_break = Regex::new(r"\\\n\s*").unwrap();
     let mut files = files_below(&root().join("src"), "rs");
     files.extend(files_below(&root().join("crates"), "rs"));
@@ -210,11 +210,11 @@ fn product_code() -> Vec<(PathBuf, String)> {
 #[test]
 fn no_message_names_an_unknown_command_flag_or_page() {
     let tree = built_tree();
-    let page = Regex::new(r"\bdocs/[a-z/-]+\.md").unwrap();
+    let page = Regex::new(r"\bdocs/[a-z/-]+\.md(#[a-z0-9-]+)?").unwrap();
     let mut wrong = Vec::new();
     for (file, code) in product_code() {
         let pages = page.find_iter(&code).map(|found| found.as_str().to_owned());
-        let missing = pages.filter(|page| !root().join(page).exists());
+        let missing = pages.filter(|page| !leads_somewhere(root(), page));
         let found = unknown_calls(&tree, &code).into_iter().chain(missing);
         wrong.extend(found.map(|found| format!("{}: {found}", file.display())));
     }
@@ -234,24 +234,35 @@ fn anchor(heading: &str) -> String {
     )
 }
 
+/// Returns the text between the heading that has this anchor and the next heading.
+pub(crate) fn section(page: &str, wanted: &str) -> Option<String> {
+    let is_heading = |line: &str| line.starts_with('#');
+    let mut lines = page.lines();
+    lines.find(|line| is_heading(line) && anchor(line) == wanted)?;
+    let text: Vec<_> = lines.take_while(|line| !is_heading(line)).collect();
+    Some(text.join("\n"))
+}
+
+/// Whether `PATH` or `PATH#ANCHOR` exists below a directory.
+fn leads_somewhere(directory: &Path, link: &str) -> bool {
+    let Some((path, wanted)) = link.split_once('#') else {
+        return directory.join(link).exists();
+    };
+    fs::read_to_string(directory.join(path)).is_ok_and(|page| section(&page, wanted).is_some())
+}
+
 #[test]
 fn every_link_in_the_manual_leads_to_a_page_and_a_heading() {
-    let link = Regex::new(r"\]\(([^):#]*)(?:#([^)]*))?\)").unwrap();
+    let link = Regex::new(r"\]\(([^):]*)\)").unwrap();
     let mut broken = Vec::new();
     for page in manual() {
         let text = fs::read_to_string(&page).unwrap();
         for found in link.captures_iter(&text) {
-            let target = if found[1].is_empty() {
-                page.clone()
-            } else {
-                page.parent().unwrap().join(&found[1])
-            };
-            let has_heading = |wanted: regex::Match<'_>| {
-                let text = fs::read_to_string(&target).unwrap();
-                text.lines()
-                    .any(|line| line.starts_with('#') && anchor(line) == wanted.as_str())
-            };
-            if !target.exists() || !found.get(2).is_none_or(has_heading) {
+            let mut target = found[1].to_owned();
+            if target.starts_with('#') {
+                target.insert_str(0, page.file_name().unwrap().to_str().unwrap());
+            }
+            if !leads_somewhere(page.parent().unwrap(), &target) {
                 broken.push(format!("{}: {}", page.display(), &found[0]));
             }
         }

@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn the_docs_list_every_fault() {
-        let page = include_str!("../../../docs/reference/etcd-releases.md");
+        let page = include_str!("../../../docs/reference/releases.md");
         for fault in &ETCD_FAULTS {
             let ranges = fault.releases.iter();
             let releases: Vec<_> = ranges
@@ -248,7 +248,7 @@ mod tests {
             );
             assert!(
                 page.contains(&row),
-                "missing in docs/reference/etcd-releases.md:\n{row}"
+                "missing in docs/reference/releases.md:\n{row}"
             );
         }
     }

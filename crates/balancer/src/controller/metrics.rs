@@ -1,4 +1,4 @@
-//! Prometheus metrics of the controller; they are listed in `docs/reference/frontend.md`.
+//! Prometheus metrics of the controller; they are listed in `docs/reference/metrics.md`.
 
 use etcdha_model::{MetricFamily, MetricKind, Sample};
 use jiff::Timestamp;

@@ -79,7 +79,7 @@ fn remaining_note(left: &[String]) -> Option<String> {
     };
     let names = left.join(", ");
     Some(format!(
-        "The plan ends there: {names} {verb} voting until you remove {them} (docs/guides/topology.md)."
+        "The plan ends there: {names} {verb} voting until you remove {them} (docs/guides/nodes.md)."
     ))
 }
 
@@ -156,14 +156,14 @@ members:
         );
         insta::assert_snapshot!(format!("{}\n{}\n{}", whole.headline, whole.checked.join(", "),
         whole.notes.join("\n")), @r"
-    move etcd of cluster prod to hosts of its own: add 0 members, point 0 apiservers at them
-    what member add checks, what apiserver repoint checks
-    A note of member add.
-    A note of apiserver repoint.
-    The plan ends there: m1 keeps voting until you remove it (docs/guides/topology.md).
-    ");
+        move etcd of cluster prod to hosts of its own: add 0 members, point 0 apiservers at them
+        what member add checks, what etcd repoint checks
+        A note of member add.
+        A note of etcd repoint.
+        The plan ends there: m1 keeps voting until you remove it (docs/guides/nodes.md).
+        ");
         // A part with no steps left contributes no checks.
-        assert_eq!(plan(0, 3, &[]).checked, ["what apiserver repoint checks"]);
+        assert_eq!(plan(0, 3, &[]).checked, ["what etcd repoint checks"]);
         assert!(plan(0, 0, &["m1"]).is_empty());
     }
 

@@ -266,7 +266,7 @@ fn note_insecure_flags(flags: &Flags<'_>, is_service: bool, notes: &mut Vec<Stri
         if !has_files && flags.is_true(&format!("{prefix}auto-tls")) == Some(true) {
             notes.push(format!(
                 "etcd makes its own certificates (--{prefix}auto-tls), which etcdha does not \
-                 support: see docs/reference/installers.md"
+                 support: see docs/reference/hosts.md#other-installers"
             ));
             continue;
         }

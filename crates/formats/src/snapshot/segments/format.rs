@@ -1,7 +1,7 @@
 //! The contents of a segment: consecutive revisions, as rows of the `key` bucket.
 //!
 //! Numbers are big-endian, and times are milliseconds since 1970. The layout is described in
-//! `docs/reference/continuous-backup.md`.
+//! `docs/reference/backups.md#stored-format`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _};

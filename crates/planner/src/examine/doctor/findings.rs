@@ -211,7 +211,7 @@ impl Examination {
             };
             // Which fault is the worst depends on how the cluster is used, so none is singled out.
             let message = format!(
-                "etcd {release} has {}; see docs/reference/etcd-releases.md",
+                "etcd {release} has {}; see docs/reference/releases.md#known-faults",
                 counted(release.faults().count(), "known fault")
             );
             let finding = Finding::new(FindingId::ReleaseFaults, message);

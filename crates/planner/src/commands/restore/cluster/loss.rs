@@ -198,7 +198,7 @@ impl<'a> Comparison<'a> {
             "to get the backup's CAs and keys back, run kubeadm reset on every master, and repeat \
              this command"
         } else {
-            "put the former /etc/kubernetes/pki back, as in docs/reference/rebuild.md"
+            "put the former /etc/kubernetes/pki back, as in docs/reference/restore.md#if-no-backup-has-the-files"
         };
         let fix =
             format!("{first_choice}; to put the data under the present keys: --from-other-cluster");

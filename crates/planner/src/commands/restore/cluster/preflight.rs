@@ -239,7 +239,7 @@ pub(super) fn ensure_apiservers_can_start(
             let what =
                 format!("the apiserver of {name} would not start again, because it lacks {lost}");
             let fix = advice!(
-                "put the files back first: {}; see docs/emergency/files-lost.md",
+                "put the files back first: {}; see docs/emergency/restore.md#a-host-has-lost-files",
                 WorkflowRequest::RestoreFiles(None)
             );
             return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix));

@@ -350,7 +350,7 @@ fn not_available(host: &NodeName, what: &str, has_backup: bool) -> Refusal {
             "no other host has",
             advice!(
                 "name a backup that was saved with a recipient: {}; without one, see \
-                 docs/emergency/files-lost.md",
+                 docs/emergency/restore.md#a-host-has-lost-files",
                 WorkflowRequest::RestoreFiles(Some(Backup::with_files()))
             ),
         )

@@ -180,6 +180,6 @@ pub fn decide(
 fn no_files() -> Refusal {
     let what = "the hosts are bare, and the snapshot was saved without their CAs and keys";
     let fix = "take those from a backup that was saved with a recipient: --files-from BACKUP --identity \
-               FILE; if there is none, see docs/reference/rebuild.md";
+               FILE; if there is none, see docs/reference/restore.md#if-no-backup-has-the-files";
     Refusal::new(RefusalId::EtcdManifestMissing, what, fix)
 }
