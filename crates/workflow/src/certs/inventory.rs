@@ -17,6 +17,7 @@ use etcdha_planner::member_files::{ca_in, pair_in};
 use etcdha_steps::certificate_file::chains;
 use zeroize::Zeroizing;
 
+use super::sign::absolute;
 use super::{applications, node_files, revocation_lists};
 use crate::Cluster;
 use crate::hosts::ca_location::{ca_files, is_reachable, rotation_files};
@@ -188,10 +189,12 @@ fn of_member(
 
 /// etcdha itself connects with these, if they exist.
 fn of_operator(spec: &Cluster) -> Vec<Candidate> {
+    // The paths on a node are absolute, also on the operator's.
+    let directory = absolute(&spec.pki.dir);
     let authorities = [
-        ca_files(&spec.pki).cert,
-        rotation_files(spec).cert,
-        spec.pki.dir.join(ca_paths(spec.pki.layout).cert),
+        absolute(&ca_files(&spec.pki).cert),
+        absolute(&rotation_files(spec).cert),
+        directory.join(ca_paths(spec.pki.layout).cert),
     ];
     let authorities = authorities
         .into_iter()
@@ -203,7 +206,7 @@ fn of_operator(spec: &Cluster) -> Vec<Candidate> {
             spec,
             it,
             &operator_node(),
-            &spec.pki.dir.join("nodes").join(it.name.as_str()),
+            &directory.join("nodes").join(it.name.as_str()),
         )
     });
     authorities.chain(copies).collect()
