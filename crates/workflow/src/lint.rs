@@ -2,9 +2,11 @@
 //!
 //! Only the text is searched, because a file that does not parse still needs the right message.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
+use etcdha_host::node::resolve_user_path;
+use etcdha_host::stat;
 use etcdha_model::file_text;
 
 use crate::manifest::lint::SettingsKind;
@@ -36,16 +38,21 @@ enum Kind {
     Other,
 }
 
+/// `root` is the directory of the host that the files belong to, if the user has named it.
+///
 /// # Errors
 /// A file can't be read.
-pub fn sort_by_kind(paths: &[PathBuf]) -> Result<FilesByKind, FileError> {
+pub fn sort_by_kind(paths: &[PathBuf], root: Option<&Path>) -> Result<FilesByKind, FileError> {
     let mut sorted = FilesByKind::default();
     let mut apiservers = Vec::new();
     for path in paths {
-        let kind = if path.is_dir() {
+        // Below a host's root, an absolute link leads to that host's file and not to this machine's.
+        let resolved = resolve_user_path(path, root);
+        // Reading reports why a path can't be inspected.
+        let kind = if matches!(stat::is_dir(&resolved), Ok(true)) {
             Kind::Manifest
         } else {
-            let head = files::read_part(path, 0, HEAD_BYTES)?;
+            let head = files::read_part(&resolved, 0, HEAD_BYTES)?;
             kind_of(&file_text(&head))
         };
         apiservers.extend((kind == Kind::ApiserverManifest).then(|| path.clone()));

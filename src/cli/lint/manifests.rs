@@ -19,7 +19,7 @@ use crate::cli::output::{Page, Style, errors_and_warnings};
 pub(super) struct Options {
     /// Root directory of the host that manifests are for [default: taken from their path, else /]
     #[arg(long, value_name = "DIR", help_heading = "Target")]
-    root: Option<PathBuf>,
+    pub(super) root: Option<PathBuf>,
 
     /// Read only the manifests, not the files that they name
     #[arg(long, conflicts_with = "root", help_heading = "Target")]

@@ -116,8 +116,8 @@ pub(super) fn run(args: &LintArgs, session: &Session, output: &Output) -> Outcom
             )),
         );
     }
-    let files = sort_by_kind(&args.files).map_err(CliError::from)?;
     let options = &args.options;
+    let files = sort_by_kind(&args.files, options.root.as_deref()).map_err(CliError::from)?;
     let mut linted = Linted {
         cluster_files: Vec::new(),
         manifests: None,
