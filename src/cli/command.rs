@@ -47,7 +47,7 @@ use super::version::{self, VersionArgs};
 use super::{help, invocation, overview, suggestions};
 use etcdha_model::request;
 
-/// Makes a self-hosted Kubernetes control plane highly available, and keeps it running
+/// Makes etcd highly available and keeps it so, on its own or under Kubernetes
 #[derive(Debug, Parser)]
 #[command(name = "etcdha", version, max_term_width = 100)]
 pub struct CommandLine {
