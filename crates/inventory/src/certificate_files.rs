@@ -9,6 +9,7 @@ use etcdha_pki::CertificateAuthority;
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_steps::certificate_file::Chain;
+use etcdha_steps::key_rotation::MovedFiles;
 use etcdha_steps::{NewKey, Starter, Step};
 use jiff::{SignedDuration, Timestamp};
 
@@ -40,6 +41,8 @@ pub struct CertificateFiles {
     pub lists: RevocationLists,
     /// Where each master has the certificate and the key of each CA of Kubernetes, its main one first.
     pub signing_authorities: BTreeMap<NodeName, Vec<[PathBuf; 2]>>,
+    /// The files of each node that are not where kubeadm keeps them.
+    pub moved: BTreeMap<NodeName, MovedFiles>,
     /// The static pods that are not ours and read one of the files, by their nodes and their names.
     pub other_pods: BTreeMap<(NodeName, &'static str), OtherPod>,
 }
@@ -102,6 +105,16 @@ impl CertificateFile {
 impl CertificateFiles {
     pub fn on<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a CertificateFile> {
         self.files.iter().filter(move |file| file.node == *node)
+    }
+
+    pub fn moved_on(&self, node: &NodeName) -> MovedFiles {
+        self.moved.get(node).cloned().unwrap_or_default()
+    }
+
+    /// Returns each node's copy of the file that kubeadm keeps at `usual`, wherever it is.
+    pub fn in_place_of(&self, usual: PathBuf) -> impl Iterator<Item = &CertificateFile> {
+        let files = self.files.iter();
+        files.filter(move |file| file.path == self.moved_on(&file.node).place_of(usual.clone()))
     }
 
     pub fn certificates(&self) -> impl Iterator<Item = &CertificateFacts> {

@@ -101,6 +101,22 @@ impl RotationRecord {
     }
 }
 
+/// The files of a master that are not where kubeadm keeps them, by that usual path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct MovedFiles(pub BTreeMap<PathBuf, PathBuf>);
+
+impl MovedFiles {
+    /// Returns where the master has the file that kubeadm keeps at `usual`.
+    pub fn place_of(&self, usual: PathBuf) -> PathBuf {
+        self.0.get(&usual).cloned().unwrap_or(usual)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 /// Returns the file in which a master keeps the cross certificates of a CA after its rotation.
 pub fn cross_file(directory: &Path, ca: Key) -> PathBuf {
     directory.join(format!("{ca}-cross.crt"))

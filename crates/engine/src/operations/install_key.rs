@@ -76,11 +76,8 @@ fn install_ca(
     if step.stage != RotationStage::Retire {
         return Ok(());
     }
-    let [cert, key] = ["crt", "key"].map(|extension| {
-        step.directory
-            .join(step.key.as_str())
-            .with_extension(extension)
-    });
+    let usual = step.directory.join(step.key.as_str());
+    let [cert, key] = ["crt", "key"].map(|it| step.moved.place_of(usual.with_extension(it)));
     let cert_path = context.path(on, &cert)?;
     let mut bundle = chains(&files::read(&cert_path)?)
         .map_err(StepError::Missing)?
@@ -105,7 +102,8 @@ fn install_token_key(
     on: &str,
     new: &RecordedTokenKey,
 ) -> Result<(), StepError> {
-    let [public, private] = ["sa.pub", "sa.key"].map(|name| step.directory.join(name));
+    let [public, private] =
+        ["sa.pub", "sa.key"].map(|name| step.moved.place_of(step.directory.join(name)));
     let (public_path, private_path) = (context.path(on, &public)?, context.path(on, &private)?);
     let key = parse_key(
         &KeyFile::of(&private_path, new.key.0.as_bytes().to_vec()),

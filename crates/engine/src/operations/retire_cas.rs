@@ -29,7 +29,8 @@ impl Operation for RetireCas {
     ) -> Result<Outcome, StepError> {
         let access = api_access(&self.api, context)?;
         for published in &PUBLISHED_CAS {
-            let file = context.path(on, &self.directory.join(format!("{}.crt", published.ca)))?;
+            let usual = self.directory.join(format!("{}.crt", published.ca));
+            let file = context.path(on, &self.moved.place_of(usual))?;
             let present = certificates(&files::read(file)?).map_err(pki)?;
             let is_conflict =
                 |error: &StepError| matches!(error, StepError::Api(it) if it.status() == Some(409));

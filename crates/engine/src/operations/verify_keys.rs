@@ -174,7 +174,10 @@ impl Prover<'_> {
     }
 
     async fn verify_front_proxy(&self, ca: &RecordedAuthority) -> Result<(), StepError> {
-        let path = |name: &str| self.master.path(self.step.directory.join(name));
+        let VerifyKeys {
+            directory, moved, ..
+        } = self.step;
+        let path = |name: &str| self.master.path(moved.place_of(directory.join(name)));
         let new = (
             files::read(path("front-proxy-client.crt"))?,
             KeyFile::read(path("front-proxy-client.key"))?,

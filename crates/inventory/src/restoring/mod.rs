@@ -12,6 +12,7 @@ use etcdha_formats::snapshot::{HashKv, ValueGroup};
 use etcdha_manifest::encryption_config::EncryptionConfig;
 use etcdha_model::etcd::Rejection;
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revision};
+use etcdha_steps::key_rotation::MovedFiles;
 use etcdha_steps::{ApiserverTarget, OwnerIds, RestoreMark};
 pub use member::{Digest, MemberTarget, ObservedDir, ObservedSnapshot, Occupancy};
 
@@ -41,8 +42,8 @@ pub struct Restoring {
     pub stray_apiservers: Vec<NodeName>,
     /// True if an apiserver shows that kubeadm's ConfigMap lacks etcd's state `existing`.
     pub kubeadm_lacks_state: bool,
-    /// A master whose files show that a CA of Kubernetes was rotated, if there is one.
-    pub rotated_master: Option<NodeName>,
+    /// A master whose files show that a CA of Kubernetes was rotated, and where it has its CAs.
+    pub rotated_master: Option<(NodeName, MovedFiles)>,
     /// True if an apiserver shows that a ConfigMap has a CA which that rotation has replaced.
     pub has_retired_ca: bool,
     /// Members of the cluster that the cluster file does not name.

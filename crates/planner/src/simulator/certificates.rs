@@ -152,7 +152,8 @@ fn install_key(
     let (Some(ca), RotationStage::Retire) = (ca, install.stage) else {
         return;
     };
-    let path = install.directory.join(format!("{}.crt", install.key));
+    let usual = install.directory.join(format!("{}.crt", install.key));
+    let path = install.moved.place_of(usual);
     let files = found
         .stored
         .files

@@ -11,13 +11,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Description;
 use crate::Reversibility;
-use crate::key_rotation::RotationStage;
+use crate::key_rotation::{MovedFiles, RotationStage};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InstallKey {
     /// The master's directory of certificates.
     pub directory: PathBuf,
+    #[serde(default, skip_serializing_if = "MovedFiles::is_empty")]
+    pub moved: MovedFiles,
     pub key: Key,
     pub stage: RotationStage,
     /// The master's encryption configuration, if the step is about that.

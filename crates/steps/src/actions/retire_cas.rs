@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::Description;
+use crate::key_rotation::MovedFiles;
 use crate::{ApiClient, Reversibility};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -19,6 +20,8 @@ pub struct RetireCas {
     pub api: ApiClient,
     /// The directory on the step's node that has the present CAs.
     pub directory: PathBuf,
+    #[serde(default, skip_serializing_if = "MovedFiles::is_empty")]
+    pub moved: MovedFiles,
 }
 
 impl fmt::Display for RetireCas {

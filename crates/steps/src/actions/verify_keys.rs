@@ -9,6 +9,7 @@ use etcdha_model::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::Description;
+use crate::key_rotation::MovedFiles;
 use crate::{ApiClient, Reversibility};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,6 +19,8 @@ pub struct VerifyKeys {
     pub master: NodeName,
     /// Its directory of certificates.
     pub directory: PathBuf,
+    #[serde(default, skip_serializing_if = "MovedFiles::is_empty")]
+    pub moved: MovedFiles,
     /// Its apiserver. If it is the step's own node, that and its other components are verified too.
     pub api: ApiClient,
     /// The name of the step's Node, if its kubelet is verified.

@@ -110,6 +110,7 @@ pub fn read_certificate_files(spec: &Cluster) -> Result<CertificateFiles, FileEr
                 inventory
                     .signing_authorities
                     .extend(of_node.signing_authorities);
+                inventory.moved.extend(of_node.moved);
                 inventory.other_pods.extend(of_node.other_pods);
             }
             None => inventory.unreachable.push(member.name.clone()),

@@ -19,6 +19,7 @@ use etcdha_inventory::needed_files::{FileKind, Need, NeededFile, NeededFiles, Tr
 use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, Scheme};
 use etcdha_pki::inspect::{self, CertificateFacts, signed_by};
 use etcdha_pki::key_beside;
+use etcdha_steps::key_rotation::MovedFiles;
 use zeroize::Zeroizing;
 
 use super::inventory::Candidate;
@@ -27,8 +28,8 @@ use crate::apiserver::nodes::find_manifest;
 use crate::hosts::files::if_readable;
 use crate::hosts::needed_files::{self, is_small_file};
 
-/// Reads those files of a node, beginning with the `declared` ones. Its CAs' keys and its other pods go
-/// into `inventory`.
+/// Reads those files of a node, beginning with the `declared` ones. Its CAs' keys, its moved files and
+/// its other pods go into `inventory`.
 pub(super) fn read(
     spec: &Cluster,
     member: &MemberSpec,
@@ -72,6 +73,8 @@ pub(super) fn read(
             .signing_authorities
             .insert(node.name.clone(), authorities);
     }
+    let moved = MovedFiles(list.moved.clone());
+    inventory.moved.insert(node.name.clone(), moved);
 
     let mut files = Vec::new();
     for candidate in certain {

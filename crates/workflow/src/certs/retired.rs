@@ -16,11 +16,11 @@ use etcdha_model::kubernetes::PUBLISHED_CAS;
 use etcdha_pki::inspect::{certificates, signed_by};
 use etcdha_planner::request::Key;
 use etcdha_steps::certificate_file::{Chain, append_cross, chains};
-use etcdha_steps::key_rotation::{AUTHORITIES, cross_file};
+use etcdha_steps::key_rotation::{AUTHORITIES, MovedFiles, cross_file};
 
 use crate::Cluster;
 use crate::apiserver::api::Api;
-use crate::hosts::identity;
+use crate::hosts::{identity, needed_files};
 
 /// Returns the files with cross certificates that a master has.
 pub(crate) fn cross_files(node: &Node, directory: &Path) -> Result<Vec<PathBuf>, FileError> {
@@ -32,18 +32,20 @@ pub(crate) fn cross_files(node: &Node, directory: &Path) -> Result<Vec<PathBuf>,
     Ok(found)
 }
 
-/// Returns the first of these masters that shows that a CA was rotated. One that can't be read is passed over.
+/// Returns the first of these masters that shows that a CA was rotated, with its moved files. One that
+/// can't be read is passed over.
 pub(crate) fn rotated_master<'a>(
     spec: &Cluster,
     masters: impl IntoIterator<Item = &'a NodeName>,
-) -> Option<NodeName> {
-    let mut nodes = masters
-        .into_iter()
-        .filter_map(|name| spec.member(name))
-        .map(|master| spec.node(master));
-    let found = nodes
-        .find(|node| cross_files(node, &kubernetes_dir(spec)).is_ok_and(|files| !files.is_empty()));
-    found.map(|node| node.name)
+) -> Option<(NodeName, MovedFiles)> {
+    let directory = kubernetes_dir(spec);
+    let mut masters = masters.into_iter().filter_map(|name| spec.member(name));
+    masters.find_map(|master| {
+        let node = spec.node(master);
+        cross_files(&node, &directory).ok()?.first()?;
+        let needed = needed_files::read(&node, None, &directory).ok()?;
+        Some((node.name, MovedFiles(needed.list.moved)))
+    })
 }
 
 /// Reads the cross certificates at this path. A master that kubeadm has joined lacks them.
@@ -96,9 +98,8 @@ fn compare_leaves(spec: &Cluster, files: &CertificateFiles) -> Result<RetiredCas
     let directory = kubernetes_dir(spec);
     let mut retired = RetiredCas::default();
     for (ca, leaf) in AUTHORITIES {
-        let path = directory.join(leaf);
         let cross = read_cross(spec, &cross_file(&directory, ca))?;
-        for file in files.files.iter().filter(|file| file.path == path) {
+        for file in files.in_place_of(directory.join(leaf)) {
             let mut complete = file.chains.clone();
             complete
                 .iter_mut()
@@ -106,7 +107,7 @@ fn compare_leaves(spec: &Cluster, files: &CertificateFiles) -> Result<RetiredCas
             if complete != file.chains {
                 retired
                     .lacking_cross
-                    .push((file.node.clone(), path.clone()));
+                    .push((file.node.clone(), file.path.clone()));
             }
         }
         if !cross.is_empty() {

@@ -49,7 +49,8 @@ pub(super) const CERTS: Section = Section {
             fix "Finish the rotation: `etcdha certs rotate etcd-ca`, or `etcdha certs rotate` for \
                  the second file";
         KeyNotRotatable
-            found "An apiserver is not ready, or names other files than kubeadm's. For a CA: it is \
+            found "An apiserver is not ready, serves a certificate of another CA, or names \
+                   another copy of a key than the controller manager. For a CA: it is \
                    external, has `pathlen` 0, or has a second purpose. For `ca` and \
                    `service-accounts`: a node can't be reached, or is not in the cluster file. For \
                    `encryption`: the configuration has a KMS provider or a wildcard, differs \

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use etcdha_engine::{generate_key, load_credentials, parse_key};
@@ -122,7 +122,8 @@ pub(super) fn prepare(
             .insert(key, new_authority(spec, &node, found, key)?);
     }
     if keys.contains(&Key::ServiceAccounts) {
-        let path = node.path(directory.join("sa.key"));
+        let moved = found.stored.moved_on(&node.name);
+        let path = node.path(moved.place_of(directory.join("sa.key")));
         let old = parse_key(&KeyFile::read(&path)?, None)
             .map_err(|error| cannot_sign(&format!("{path}: {error}")))?;
         let new =
@@ -202,7 +203,9 @@ fn new_authority(
     let cross = CertificateFacts::from_der(&cross).map_err(|error| cannot_sign(&error))?;
     let mut earlier = read_cross(spec, &cross_file(&directory, key))?;
     earlier.retain(|ca| ca.not_after > found.now);
-    let (old_client, old_client_key) = old_client(node, &directory, key, old)?;
+    let moved = found.stored.moved_on(&node.name);
+    let place_of = |name: &str| moved.place_of(directory.join(name));
+    let (old_client, old_client_key) = old_client(node, place_of, key, old)?;
     Ok(RecordedAuthority {
         old: pem(std::slice::from_ref(old)),
         new: authority.certificate_pem(),
@@ -216,7 +219,7 @@ fn new_authority(
 /// Returns the pair with which the last steps prove that the old CA is refused.
 fn old_client(
     node: &Node,
-    directory: &Path,
+    place_of: impl Fn(&str) -> PathBuf,
     key: Key,
     old: &CertificateFacts,
 ) -> Result<(String, SecretText), ObserveError> {
@@ -224,7 +227,7 @@ fn old_client(
         let credentials = load_credentials(&admin_conf(&node.name), std::slice::from_ref(node));
         credentials.map_err(|error| cannot_sign(&error))?.identity
     } else {
-        let path = |name: &str| node.path(directory.join(name));
+        let path = |name: &str| node.path(place_of(name));
         Some((
             files::read(path("front-proxy-client.crt"))?,
             KeyFile::read(path("front-proxy-client.key"))?,

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::certificate_files::{
-    APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateUse, KUBELET, kubernetes_dir,
+    APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateFiles, CertificateUse, KUBELET,
+    kubernetes_dir,
 };
 use etcdha_inventory::keys::{KeyFacts, MasterKeys};
 use etcdha_inventory::matching::is_node_of;
@@ -25,7 +26,7 @@ use crate::guards::rotation::ensure_no_rotation;
 use crate::request::{CertificateRequest, Key, KeyChoice, Query, WorkflowRequest};
 use crate::rolling::member_unhealthy;
 
-/// The flags that must name kubeadm's files, because those are the ones that are replaced.
+/// The flags whose files a rotation replaces. Those that kubeadm gives the same file must still agree.
 const FLAGS: [(Key, &str, &str); 11] = [
     (Key::Ca, APISERVER, "client-ca-file"),
     (Key::Ca, APISERVER, "tls-cert-file"),
@@ -173,21 +174,32 @@ fn ensure_masters(
             let fix = advice!("repair it first: {} looks for the cause", Query::Doctor);
             return Err(Refusal::new(RefusalId::KeyNotRotatable, what, fix));
         }
-        ensure_usual_paths(master, &directory, keys)?;
+        ensure_one_file_each(master, &directory, &request.found.stored, keys)?;
     }
     Ok(())
 }
 
-fn ensure_usual_paths(
+/// A second copy of a key would stay in use, and a certificate that was bought can't be issued again.
+fn ensure_one_file_each(
     master: &MasterKeys,
     directory: &Path,
+    stored: &CertificateFiles,
     keys: &BTreeSet<Key>,
 ) -> Result<(), Refusal> {
+    let moved = stored.moved_on(&master.name);
     let mut needed = NeededFiles::new(directory.to_owned());
     master.pods.iter().for_each(|pod| needed.add_component(pod));
     for (key, program, flag) in FLAGS.into_iter().filter(|(key, ..)| keys.contains(key)) {
         let usual = needed.usual_paths(program).into_iter();
-        for (_, expected) in usual.filter(|(setting, _)| *setting == flag) {
+        for (_, usual) in usual.filter(|(setting, _)| *setting == flag) {
+            let is_certificate = usual.extension().is_some_and(|it| it == "crt");
+            let expected = moved.place_of(usual);
+            // The list of certificates has only those of the cluster's own CAs.
+            if is_certificate && !stored.on(&master.name).any(|it| it.path == expected) {
+                let (node, path) = (&master.name, expected.display());
+                let why = format!("{path} on {node} has no certificate of the cluster");
+                return Err(not_rotatable(key, why, OTHER_KEYS));
+            }
             let named = needed
                 .named_by(program, flag)
                 .filter(|it| !it.usage.is_assumed);
@@ -201,7 +213,7 @@ fn ensure_usual_paths(
             if values.map(Vec::len) != Some(paths.len()) || paths.iter().any(|it| **it != expected)
             {
                 let (node, expected) = (&master.name, expected.display());
-                tracing::info!(%node, program, flag, ?paths, "a key is not where kubeadm keeps it");
+                tracing::info!(%node, program, flag, ?paths, "a flag names another file than the other flags");
                 let why = format!("--{flag} of {program} on {node} does not name {expected} alone");
                 return Err(not_rotatable(key, why, OTHER_KEYS));
             }
@@ -380,13 +392,8 @@ pub fn old_ca<'a>(
 ) -> Result<&'a CertificateFacts, Refusal> {
     let directory = kubernetes_dir(spec);
     let in_file = |name: String| {
-        let path = directory.join(name);
-        found
-            .stored
-            .files
-            .iter()
-            .filter(move |file| file.path == path)
-            .flat_map(CertificateFile::certificates)
+        let files = found.stored.in_place_of(directory.join(name));
+        files.flat_map(CertificateFile::certificates)
     };
     let leaves = AUTHORITIES
         .into_iter()
@@ -422,11 +429,11 @@ pub fn old_ca<'a>(
             OTHER_KEYS,
         ));
     }
-    let other_files =
-        AUTHORITIES.map(|(ca, _)| (ca != key).then(|| directory.join(format!("{ca}.crt"))));
-    let mut others = found.stored.files.iter().filter(|file| {
-        file.is_for_etcd || other_files.iter().flatten().any(|path| *path == file.path)
-    });
+    let other_cas = AUTHORITIES.into_iter().filter(|(ca, _)| *ca != key);
+    let stored = &found.stored;
+    let mut others = other_cas
+        .flat_map(|(ca, _)| stored.in_place_of(directory.join(format!("{ca}.crt"))))
+        .chain(stored.files.iter().filter(|file| file.is_for_etcd));
     match others.find(|file| {
         file.certificates()
             .any(|held| held.is_same_ca(old) || is_leaf_of(held, old))

@@ -47,6 +47,7 @@ pub fn plan(request: &Renewal<'_>) -> Result<Plan, Refusal> {
             let retire = RetireCas {
                 api,
                 directory: kubernetes_dir(request.spec),
+                moved: request.found.stored.moved_on(&master),
             };
             draft
                 .plan

@@ -10,7 +10,7 @@ use etcdha_inventory::keys::{KeyFacts, KeyRotation, RotationFacts};
 use etcdha_inventory::restoring::FoundEncryption;
 use etcdha_model::{NodeName, Refusal};
 use etcdha_steps::certificate_file::{Chain, replace_ca};
-use etcdha_steps::key_rotation::{RotationRecord, RotationStage};
+use etcdha_steps::key_rotation::{MovedFiles, RotationRecord, RotationStage};
 use etcdha_steps::{
     Action, ApiClient, CopyFromMaster, InstallKey, Plan, RecordPart, RecordRotation, RefillTokens,
     RetireCas, RewriteEncrypted, Step, Transient, VerifyKeys, WaitTokens,
@@ -147,7 +147,7 @@ impl Planner<'_> {
             keep_old: false,
             ..self.course.options
         })?;
-        // It gives pods the CA that it has read at its start.
+        // The controller manager publishes the CA that it read at startup, so it must restart.
         self.mark_due(&[CONTROLLER_MANAGER]);
         self.finish_round()?;
         if self.has(Key::Ca) {
@@ -161,6 +161,7 @@ impl Planner<'_> {
             let retire = RetireCas {
                 api: self.api_of(source)?,
                 directory: self.directory.clone(),
+                moved: self.moved_on(source),
             };
             self.push(source, Action::RetireCas(retire));
         }
@@ -204,6 +205,10 @@ impl Planner<'_> {
         }
         self.draft.renew_controller_managers();
         Ok(())
+    }
+
+    fn moved_on(&self, master: &NodeName) -> MovedFiles {
+        self.draft.observed.stored.moved_on(master)
     }
 
     fn api_of(&self, master: &NodeName) -> Result<ApiClient, Refusal> {
@@ -267,6 +272,7 @@ impl Planner<'_> {
                 };
                 let install = InstallKey {
                     directory: self.directory.clone(),
+                    moved: self.moved_on(&master.name),
                     key: *key,
                     stage,
                     configuration,
@@ -419,6 +425,7 @@ impl Planner<'_> {
                 let verify = VerifyKeys {
                     master: master.clone(),
                     directory: self.directory.clone(),
+                    moved: self.moved_on(master),
                     api: self.api_of(master)?,
                     kubelet,
                     deadline_seconds: self.draft.request.options.wait_seconds,

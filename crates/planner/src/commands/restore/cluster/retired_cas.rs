@@ -11,10 +11,12 @@ use crate::commands::apply::clients::api_of;
 
 /// Returns the step that follows the start of the apiservers. It changes nothing after a later snapshot.
 pub(super) fn step(request: &ClusterRestore, observed: &Restoring) -> Option<Step> {
-    let master = request.spec.member(observed.rotated_master.as_ref()?)?;
+    let (name, moved) = observed.rotated_master.as_ref()?;
+    let master = request.spec.member(name)?;
     let retire = RetireCas {
         api: api_of(&request.spec, master, &master.name),
         directory: kubernetes_dir(&request.spec),
+        moved: moved.clone(),
     };
     Some(Step::new(&master.name, Action::RetireCas(retire)))
 }
