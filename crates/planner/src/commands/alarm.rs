@@ -50,6 +50,11 @@ pub(super) fn plan(inventory: &Inventory) -> Result<Plan, Refusal> {
         }
     }
     let kinds: BTreeSet<_> = view.alarms.iter().map(|alarm| alarm.kind.clone()).collect();
+    tracing::info!(
+        ?kinds,
+        compares_data = about_data(view).is_some(),
+        "these alarms are raised"
+    );
     if !kinds.is_empty() {
         let kinds = kinds.into_iter().collect();
         plan.steps

@@ -32,6 +32,12 @@ pub(super) fn plan(inventory: &Inventory, compaction: Compaction) -> Result<Plan
         ),
         ..Plan::default()
     };
+    tracing::info!(
+        current,
+        revision,
+        compacted_to = history.compacted_to.map(|done| done.0),
+        "a compaction is due unless the history already begins at that revision"
+    );
     if history.compacted_to.is_none_or(|done| done.0 < revision) {
         let action = Action::Compact(Compact { revision });
         plan.steps.push(Step::new(Target::Cluster, action));

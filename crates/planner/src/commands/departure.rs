@@ -13,6 +13,12 @@ use crate::request::{CertificateRequest, KeyChoice, KeysRequest, RotateOptions, 
 
 /// The jobs go first, because they would fail without the keys.
 pub(crate) fn actions(host: &HostToWipe) -> Vec<Action> {
+    tracing::info!(
+        job_removals = host.job_removals.len(),
+        deleted = ?host.secrets,
+        last_copies = ?host.kept_keys,
+        "the host loses its jobs and its keys, except the last copy of a key"
+    );
     let mut actions = host.job_removals.clone();
     if !host.secrets.is_empty() {
         actions.push(Action::DeleteSecrets(DeleteSecrets {

@@ -29,6 +29,11 @@ pub fn plan(cluster: &RollingCluster, names: &[NodeName]) -> Result<Plan, Refusa
     if let Some(receipt) = &cluster.options.interrupted {
         members.retain(|member| !has_restarted(receipt, member));
     }
+    tracing::info!(
+        due = ?Vec::from_iter(members.iter().map(|it| it.spec.name.as_str())),
+        continues_a_run = cluster.options.interrupted.is_some(),
+        "these members restart; an interrupted run may have done the others"
+    );
     for member in &members {
         rolling.restart(member.restart(&cluster.options, &MemberEdit::default())?)?;
     }
@@ -80,6 +85,12 @@ pub(crate) fn plan_settings(cluster: &RollingCluster, names: &[NodeName]) -> Res
     }
     delete_from_kubeadm(&mut rolling, cluster, &deleted);
     for (member, host, edit) in edits {
+        tracing::info!(
+            member = %member.spec.name,
+            changed_flags = ?Vec::from_iter(edit.flags.keys()),
+            is_outdated = host.is_outdated,
+            "the member restarts if a flag changes, or if its files are newer than its process"
+        );
         if edit.flags.is_empty() && !host.is_outdated {
             continue;
         }

@@ -2,7 +2,7 @@
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::matching::{MatchBy, is_listed_as};
-use etcdha_model::etcd::{ClusterView, EntryFlaw, MemberView, MembershipChange};
+use etcdha_model::etcd::{ClusterView, EntryFlaw, MemberView, MembershipChange, QuorumStatus};
 use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, advice};
 use etcdha_steps::{
     Action, JoinTarget, MoveLeader, Plan, Promote, Step, Target, VerifyMembers, WaitCaughtUp,
@@ -78,6 +78,12 @@ pub fn move_leader(inventory: &Inventory, who: Option<&str>) -> Result<(Plan, St
         })?,
     };
     let is_leader_already = leader == Some(to.info.id);
+    tracing::info!(
+        to = to.info.display_name(),
+        is_named = who.is_some(),
+        is_leader_already,
+        "chose the next leader"
+    );
     let action = Action::MoveLeader(MoveLeader {
         to: Some(to.info.id),
         name: to.info.display_name(),
@@ -148,6 +154,7 @@ fn promotion(
         checked: vec![working_voters(quorum_status)],
         ..Plan::default()
     };
+    log_promotion(member, quorum_status);
     if !member.info.is_learner {
         return Ok(plan);
     }
@@ -216,6 +223,17 @@ fn promotion(
         );
     }
     Ok(plan)
+}
+
+fn log_promotion(member: &MemberView, quorum_status: QuorumStatus) {
+    tracing::info!(
+        member = member.info.display_name(),
+        is_learner = member.info.is_learner,
+        has_started = member.info.has_started(),
+        voters = quorum_status.voters,
+        healthy = quorum_status.healthy,
+        "only a learner that has started can get its vote"
+    );
 }
 
 fn two_voters() -> Refusal {

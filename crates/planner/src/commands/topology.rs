@@ -36,6 +36,12 @@ pub fn plan(
 }
 
 fn joined(spec: &ClusterSpec, add: Plan, repoint: Plan, left: &[String]) -> Plan {
+    tracing::info!(
+        steps_to_add = add.steps.len(),
+        steps_to_repoint = repoint.steps.len(),
+        still_voting = ?left,
+        "the new members join before the apiservers are pointed at them"
+    );
     let headline = headline(spec, &add, &repoint);
     let mut checked = Vec::new();
     for part in [&add, &repoint].into_iter().filter(|part| !part.is_empty()) {

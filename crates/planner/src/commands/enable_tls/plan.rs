@@ -79,6 +79,13 @@ fn rounds(facts: &Facts, close_plain: bool) -> Vec<Round> {
     if close_plain {
         rounds.push(Round::Clients);
     }
+    tracing::info!(
+        ?rounds,
+        can_serve_both = facts.can_serve_both(),
+        needs_certificates,
+        close_plain,
+        "chose the rounds of restarts"
+    );
     rounds
 }
 
@@ -141,6 +148,13 @@ fn add_turn(
         Round::Peers => list_with_tls(member, facts.options.wait_seconds),
         _ => None,
     };
+    tracing::info!(
+        member = %member.spec.name,
+        ?round,
+        is_in_effect,
+        changed_flags = changes.len(),
+        "the member restarts, unless its ports and its files show this round already"
+    );
     if is_in_effect && changes.is_empty() {
         if let Some(update) = list_update {
             rolling.push(&member.spec.name, update);

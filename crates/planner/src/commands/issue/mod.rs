@@ -6,7 +6,7 @@ pub(crate) mod tests;
 
 use etcdha_inventory::issuance::{CaState, Issuance, KeyState, LeafState, NodeCerts};
 use etcdha_inventory::{Inventory, PairState};
-use etcdha_model::{CaFiles, KeyAlgorithm, Refusal, RefusalId, counted};
+use etcdha_model::{CaFiles, KeyAlgorithm, NodeName, Refusal, RefusalId, counted};
 use etcdha_pki::{CaRequest, KeyKind, NameError, TemplateSet, format_lifetime};
 use etcdha_steps::{
     Action, CaIssue, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step, Target, Transient,
@@ -54,7 +54,7 @@ pub fn plan(request: &Planning<IssueRequest>, facts: &Issuance) -> Result<Plan, 
             });
         }
         for leaf in &node.leaves {
-            if let Some(replace) = should_issue(request.existing, leaf) {
+            if let Some(replace) = should_issue(request.existing, &node.name, leaf) {
                 if request.existing.only_renews()
                     && let Some(issuer) = &leaf.bypassed_issuer
                 {
@@ -307,14 +307,23 @@ fn has_none(request: &Planning<IssueRequest>, node: &NodeCerts) -> bool {
 }
 
 /// Returns `Some(replace)` if the pair is to be issued.
-fn should_issue(existing: Existing, leaf: &LeafState) -> Option<bool> {
-    match (existing, &leaf.state) {
+fn should_issue(existing: Existing, node: &NodeName, leaf: &LeafState) -> Option<bool> {
+    let decision = match (existing, &leaf.state) {
         (Existing::Renew | Existing::RenewInvalid, PairState::Missing) => None,
         (Existing::Renew, _) => Some(true),
         (_, PairState::Missing) => Some(false),
         (Existing::ReplaceInvalid | Existing::RenewInvalid, PairState::Invalid(_)) => Some(true),
         (_, PairState::Valid | PairState::Invalid(_)) => None,
-    }
+    };
+    tracing::info!(
+        %node,
+        kind = %leaf.kind,
+        state = ?leaf.state,
+        policy = ?existing,
+        is_issued = decision.is_some(),
+        "decided about a certificate"
+    );
+    decision
 }
 
 fn issue(

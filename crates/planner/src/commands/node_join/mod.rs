@@ -125,6 +125,12 @@ fn key_hash(certificate: &CertificateFacts) -> Option<String> {
 pub fn plan(request: &JoinRequest, facts: &JoinFacts) -> Result<Plan, Refusal> {
     check_host(request, facts)?;
     check_cluster(request, facts)?;
+    tracing::info!(
+        endpoint = %facts.cluster.endpoint,
+        needs_frontend = facts.cluster.frontend.is_some(),
+        has_joined = facts.host.has_joined,
+        "the host gets the front end if the cluster publishes one, and joins unless it has"
+    );
     let mut steps = match &facts.cluster.frontend {
         Some(frontend) => install(request, facts, frontend)?,
         None => Vec::new(),

@@ -41,6 +41,14 @@ pub fn plan(spec: &ClusterSpec, hosts: &[HostToPrepare]) -> Result<Plan, Refusal
             swap(host)?,
             Vec::from_iter(names(spec, host)?),
         ];
+        tracing::info!(
+            host = %host.name,
+            modules = stages[0].len(),
+            settings = stages[1].len(),
+            swap = stages[2].len(),
+            names = stages[3].len(),
+            "counted the changes that the host needs"
+        );
         ensure_not_masked(host, &stages)?;
         stages_by_host.push((&host.name, stages));
     }

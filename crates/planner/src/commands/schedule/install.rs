@@ -161,6 +161,14 @@ pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
         let label = host_label(name);
         ensure_metrics_port_is_free(host)?;
         let actions = actions(host, wait)?;
+        tracing::info!(
+            host = label,
+            form = ?request.file,
+            has_follower = request.follower.is_some(),
+            can_run = observed.can_run,
+            steps = actions.len(),
+            "compared the installed backup job with the requested one"
+        );
         if !actions.is_empty() {
             let program = observed.program.as_ref();
             let note = program.and_then(|program| program.note(request.program()));

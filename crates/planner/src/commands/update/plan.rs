@@ -126,6 +126,13 @@ fn restart(
         flag: None,
         deadline_seconds: request.wait_seconds,
     });
+    tracing::info!(
+        member = %name,
+        is_written,
+        is_published,
+        restarted_by = ?files.restarted_by,
+        "the member restarts, unless its file has the new address and is in effect"
+    );
     // After a killed run the kubelet picks up the new file by itself, but systemd does not.
     if is_written && (is_published || files.restarted_by == RestartedBy::Kubelet) {
         if !is_published {

@@ -63,6 +63,13 @@ pub(crate) fn plan_with_ca(
         }
         let before = steps.len();
         planner.steps(&mut steps)?;
+        tracing::info!(
+            node = %node.name,
+            ?role,
+            kind = planner.deployment.kind.as_str(),
+            steps = steps.len() - before,
+            "planned the node's front end"
+        );
         planner.notes(steps.len() > before, &mut notes);
         let note = planner.deployment.default_note();
         let note = note.filter(|note| role.balances && !notes.contains(note));
