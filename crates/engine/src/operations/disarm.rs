@@ -2,6 +2,7 @@
 
 use etcdha_clients::etcd::{Connection, observe_settled};
 use etcdha_model::bytes;
+use etcdha_model::etcd::ClusterError;
 use etcdha_model::request::Request;
 use etcdha_steps::{Disarm, Outcome};
 
@@ -32,10 +33,7 @@ impl Operation for Disarm {
             let connection = Connection::open(url, access).await?;
             let written = connection.write_key(PROBE_KEY, "").await;
             connection.remove_key(PROBE_KEY).await?;
-            if written
-                .as_ref()
-                .is_err_and(|it| it.to_string().contains("space exceeded"))
-            {
+            if written.as_ref().is_err_and(ClusterError::is_over_quota) {
                 let status = connection.status().await?;
                 return Err(StepError::Missing(format!(
                     "{url} is still over its quota, with {} in use of {}. If most is in use, \

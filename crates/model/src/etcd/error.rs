@@ -172,6 +172,13 @@ impl ClusterError {
         }
     }
 
+    /// Returns true if the member has refused a write because its database is full. Its gRPC code also
+    /// stands for too many requests, so only the message tells them apart.
+    pub fn is_over_quota(&self) -> bool {
+        let message = self.server_message();
+        message.is_some_and(|it| it.contains("database space exceeded"))
+    }
+
     /// The server's message, if it answered with an error.
     pub fn server_message(&self) -> Option<&str> {
         match self {

@@ -13,6 +13,7 @@ use super::Examination;
 use crate::Request;
 use crate::examine::overview::Overview;
 use crate::examine::release_notes::change_of_release;
+use crate::examine::schedules::survival;
 use crate::examine::status::ClusterStatus;
 use crate::examine::{advice, schedules};
 use crate::findings::Danger::{Critical, Notice, Warning};
@@ -302,7 +303,7 @@ impl Examination {
                 .is_some_and(|it| it.backup.is_some());
             let finding = Finding::new(FindingId::NoSchedule, "no snapshot schedule was found");
             self.add(
-                finding.with_request(if schedules::survival::lacks_recipient(inventory) {
+                finding.with_request(if survival::lacks_recipient(inventory) {
                     SnapshotRequest::EncryptBackups
                 } else {
                     SnapshotRequest::InstallSchedule { is_declared }
@@ -311,9 +312,14 @@ impl Examination {
         }
         self.findings.extend(found.problems);
         self.findings.extend(found.notes);
-        let survival = schedules::survival::judge(&found.schedules, inventory);
-        self.backup_survives = survival.as_ref().map(Result::is_ok);
-        self.findings.extend(survival.and_then(Result::err));
+        self.backup_survives = match survival::judge(&found.schedules, inventory) {
+            survival::Verdict::NoBackup => None,
+            survival::Verdict::Survives => Some(true),
+            survival::Verdict::Insufficient(finding) => {
+                self.findings.push(*finding);
+                Some(false)
+            }
+        };
         self.unsaved_seconds = found.unsaved_seconds;
         for (host, last_run) in found.schedules {
             let Some(last_run) = last_run else { continue };

@@ -8,12 +8,17 @@ use etcdha_inventory::Inventory;
 use super::INSTALL_DECLARED;
 use crate::findings::{Danger, Finding, FindingId};
 
-/// Returns nothing if no schedule has recorded a snapshot, and else whether one of them would do.
-/// The finding is about the newest.
-pub(crate) fn judge(
-    runs: &[(String, Option<LastRun>)],
-    inventory: &Inventory,
-) -> Option<Result<(), Finding>> {
+#[derive(Debug, PartialEq)]
+pub(crate) enum Verdict {
+    /// No schedule has recorded a snapshot.
+    NoBackup,
+    /// The last backup of at least one schedule would do.
+    Survives,
+    /// None would. The finding is about the newest.
+    Insufficient(Box<Finding>),
+}
+
+pub(crate) fn judge(runs: &[(String, Option<LastRun>)], inventory: &Inventory) -> Verdict {
     let trust = inventory.trust.known().cloned().unwrap_or_default();
     let judged = runs.iter().filter_map(|(host, run)| {
         let run = run.as_ref()?;
@@ -26,9 +31,11 @@ pub(crate) fn judge(
         Some((host, run, is_elsewhere == Some(false), problems))
     });
     let best = judged.max_by_key(|(_, run, _, problems)| (problems.is_empty(), run.finished_at));
-    let (host, run, is_on_host, problems) = best?;
+    let Some((host, run, is_on_host, problems)) = best else {
+        return Verdict::NoBackup;
+    };
     if problems.is_empty() {
-        return Some(Ok(()));
+        return Verdict::Survives;
     }
     let declared = inventory.declared.as_ref();
     let is_etcd_only = declared.is_some_and(|it| it.control_planes().next().is_none());
@@ -45,7 +52,7 @@ pub(crate) fn judge(
         let mut backup = declared.iter().flat_map(|it| &it.backup);
         let leaks =
             backup.any(|it| !it.unencrypted && it.locations().any(|to| to.path().is_none()));
-        return Some(Err(if leaks {
+        return Verdict::Insufficient(Box::new(if leaks {
             finding.with_danger(Danger::Warning)
         } else {
             finding
@@ -53,7 +60,7 @@ pub(crate) fn judge(
     }
     let finding = finding.with_fix(advice(host, run, is_on_host, is_declared));
     // Whoever has chosen a recipient and a place off the hosts relies on such a backup.
-    Some(Err(if run.files.is_some() && !is_on_host {
+    Verdict::Insufficient(Box::new(if run.files.is_some() && !is_on_host {
         finding.with_danger(Danger::Warning)
     } else {
         finding
@@ -112,6 +119,13 @@ mod tests {
 
     use super::*;
 
+    fn finding_of(verdict: Verdict) -> Finding {
+        let Verdict::Insufficient(finding) = verdict else {
+            panic!("{verdict:?}")
+        };
+        *finding
+    }
+
     #[test]
     fn one_good_backup_is_enough_and_an_outdated_one_is_a_warning() {
         let trust = |key: &str| BTreeMap::from([("etcd CA".to_owned(), key.to_owned())]);
@@ -138,12 +152,15 @@ mod tests {
             };
             ("m1".to_owned(), Some(run))
         };
-        assert_eq!(judge(&[("m1".to_owned(), None)], &inventory), None);
+        assert_eq!(
+            judge(&[("m1".to_owned(), None)], &inventory),
+            Verdict::NoBackup
+        );
         assert_eq!(
             judge(&[run(Some("today")), run(None)], &inventory),
-            Some(Ok(()))
+            Verdict::Survives
         );
-        let finding = |key| judge(&[run(key)], &inventory).unwrap().unwrap_err();
+        let finding = |key| finding_of(judge(&[run(key)], &inventory));
         assert_eq!(finding(Some("old")).danger, Danger::Warning);
         let plain = finding(None);
         let advice = plain.advice().unwrap();
@@ -166,7 +183,7 @@ mod tests {
                 declared: Some(etcdha_model::ClusterSpec::parse(&text).unwrap().spec),
                 ..Inventory::default()
             };
-            let finding = judge(&[run(None)], &inventory).unwrap().unwrap_err();
+            let finding = finding_of(judge(&[run(None)], &inventory));
             assert_eq!(finding.danger, danger);
             assert!(finding.advice().unwrap().contains("--backup-key"));
         }
