@@ -60,6 +60,7 @@ fn a_removed_host_stays_out(hosts: &Masters) {
     assert_has(&refusal, "apply --bring-back e4");
     let report = etcdha(hosts, 0, &format!("doctor --fix --yes {elsewhere}"));
     assert_has(&report, "e4, which was removed by");
+    assert_has(&report, "apply would refuse the cluster file");
     assert_eq!(has_access(hosts, "e4"), [false; 3]);
 
     edit(hosts, "etcdha.yaml", ", state: absent", "");

@@ -13,6 +13,20 @@ use crate::request::{AddRequest, WorkflowRequest};
 /// The option of `apply` that names them.
 const BRING_BACK: &str = "bring-back";
 
+/// Refuses a plan from a cluster file that has a recipient or a host which was removed.
+///
+/// # Errors
+/// `brings-back`.
+pub fn ensure_nothing_comes_back(
+    state: &AppliedState,
+    spec: &ClusterSpec,
+    request: &Request,
+    plan: &Plan,
+) -> Result<(), Refusal> {
+    ensure_no_removed_recipient(state, spec, request)?;
+    ensure_no_removed_host(state, spec, request, plan)
+}
+
 /// Refuses a cluster file with a recipient that was removed, whatever the command is: most of them
 /// save a backup, and the recipient's key may have leaked.
 ///
@@ -43,7 +57,7 @@ pub fn ensure_no_removed_recipient(
 ///
 /// # Errors
 /// `brings-back`.
-pub fn ensure_no_removed_host(
+fn ensure_no_removed_host(
     state: &AppliedState,
     spec: &ClusterSpec,
     request: &Request,

@@ -6,9 +6,12 @@ use etcdha_clients::apiserver::with_quick_reads;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::drift::Drift;
 use etcdha_planner::commands::apply::drift;
+use etcdha_planner::guards::applied::ensure_nothing_comes_back;
+use etcdha_steps::Request;
 
 use super::{ApplyRequest, fields, plan, read_inputs};
 use crate::ObserveError;
+use crate::hosts::applied;
 
 /// Plans as a dry run does, unless the `inventory` of `doctor` shows that this would prove nothing.
 /// A failure is part of the answer.
@@ -41,5 +44,13 @@ async fn dry_run(mut request: ApplyRequest) -> Result<Drift, ObserveError> {
     request.remove.allow_quorum_risk = true;
     request.add.allow_two = true;
     request.add.request.allow_two = true;
-    Ok(drift::of_plan(&Box::pin(plan(request)).await?.plan))
+    let spec = request.spec.clone();
+    let plan = Box::pin(plan(request)).await?.plan;
+    // The run of `apply` would check this before it shows the plan.
+    let asked = Request {
+        command: "apply".to_owned(),
+        ..Request::default()
+    };
+    ensure_nothing_comes_back(&applied::read(&spec), &spec, &asked, &plan)?;
+    Ok(drift::of_plan(&plan))
 }

@@ -53,8 +53,7 @@ impl Run {
             return Ok(());
         };
         let (state, request) = (applied::read(spec), self.request());
-        rules::ensure_no_removed_recipient(&state, spec, request)?;
-        rules::ensure_no_removed_host(&state, spec, request, plan)?;
+        rules::ensure_nothing_comes_back(&state, spec, request, plan)?;
 
         let mut pending = locked(&self.pending);
         pending.is_planned = true;
