@@ -1,14 +1,18 @@
 //! Finds the certificates that members really use, whatever the cluster file says.
 
 use etcdha_host::files::FileError;
-use etcdha_host::parallel_map;
+use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::certificate_files::APISERVER;
+use etcdha_inventory::needed_files::NeededFiles;
 use etcdha_model::{MemberSpec, PairFiles, Role};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_planner::member_files::{ca_in, pair_in};
 
 use super::etcd_setup::read_setup;
+use super::identity;
+use super::static_pods::StaticPods;
 use crate::Cluster;
 
 /// Returns the cluster with the files that its members' manifests and units name. A host that can't
@@ -45,6 +49,10 @@ pub fn with_files_in_use(mut spec: Cluster) -> Cluster {
             other("peer-", CertificateKind::Peer),
         );
     }
+    let moved = parallel_map(&spec.members, |it| moved_apiserver_pair(&spec, it));
+    for (member, pair) in spec.members.iter_mut().zip(moved) {
+        member.files_in_use.apiserver = pair;
+    }
     let cas: Vec<_> = setups.iter().flatten().filter_map(EtcdSetup::ca).collect();
     if let Some(ca) = cas
         .first()
@@ -53,6 +61,26 @@ pub fn with_files_in_use(mut spec: Cluster) -> Cluster {
         spec.pki.files.ca = Some(ca.to_path_buf());
     }
     spec
+}
+
+/// Returns the pair with which a master's apiserver connects to etcd, if the declared one is not there.
+/// As long as that is, the flags may be about to change to it, as during a move of etcd.
+fn moved_apiserver_pair(spec: &Cluster, member: &MemberSpec) -> Option<PairFiles> {
+    let master = member.roles.contains(&Role::ControlPlane).then_some(member);
+    let node = identity::reachable(spec, master).pop()?;
+    let declared = pair_in(
+        &spec.pki.host_dir,
+        spec,
+        member,
+        CertificateKind::ApiserverEtcdClient,
+    );
+    if stat::exists(node.path(&declared.cert)).ok()? {
+        return None;
+    }
+    let list = NeededFiles::of_pods(&StaticPods::read(&node).ok()?.components);
+    let named_by = |flag| Some(list.named_by(APISERVER, flag).next()?.path.clone());
+    let (cert, key) = (named_by("etcd-certfile")?, named_by("etcd-keyfile")?);
+    (cert != declared.cert).then_some(PairFiles { cert, key })
 }
 
 /// Returns the intermediate CAs that a member presents with its server and peer certificates.
