@@ -7,12 +7,12 @@ use etcdha_formats::snapshot::saved_files::Origin;
 use etcdha_inventory::backup_files::ETCD_MANIFEST;
 use etcdha_inventory::host_files::NamedMemberFiles;
 use etcdha_inventory::needed_files::kubeadm::KUBECONFIGS;
-use etcdha_inventory::needed_files::{NeededFiles, Sharing};
+use etcdha_inventory::needed_files::{FileKind, NeededFiles, Sharing, Trust};
 use etcdha_inventory::{EtcdSetup, Inventory};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, counted, file_text};
-use etcdha_pki::CertificateKind;
+use etcdha_pki::{CertificateKind, key_beside};
 use etcdha_steps::{
     Action, CopyFromMaster, InitFiles, KUBEADM_LEAVES, KUBELET_CONF, KubeadmWrite, PutFiles, Step,
     Transient,
@@ -170,8 +170,12 @@ pub(super) fn shared_files(
     }
     // No flag names these, but a master without them could not issue certificates any more.
     let mut wanted = BTreeSet::new();
-    if found.shared.contains(&found.pki.join("front-proxy-ca.crt")) {
-        wanted.insert(found.pki.join("front-proxy-ca.key"));
+    let pods = sources.pods_of(master)?;
+    for file in NeededFiles::of_pods(&pods).iter() {
+        let is_ca = file.kind == FileKind::Authority && file.trust == Some(Trust::FrontProxy);
+        if is_ca && found.shared.contains(&file.path) {
+            wanted.insert(key_beside(&file.path));
+        }
     }
     if !found.of_etcd.is_empty() {
         wanted.extend(sources.etcd_ca_paths().into_iter().flatten().cloned());
