@@ -193,9 +193,10 @@ fn ensure_one_file_each(
         let usual = needed.usual_paths(program).into_iter();
         for (_, usual) in usual.filter(|(setting, _)| *setting == flag) {
             let is_certificate = usual.extension().is_some_and(|it| it == "crt");
-            let expected = moved.place_of(usual);
+            let expected = moved.place_of(usual.clone());
+            let may_be_bought = is_certificate && expected != usual;
             // The list of certificates has only those of the cluster's own CAs.
-            if is_certificate && !stored.on(&master.name).any(|it| it.path == expected) {
+            if may_be_bought && !stored.on(&master.name).any(|it| it.path == expected) {
                 let (node, path) = (&master.name, expected.display());
                 let why = format!("{path} on {node} has no certificate of the cluster");
                 return Err(not_rotatable(key, why, OTHER_KEYS));
