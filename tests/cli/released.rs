@@ -267,7 +267,7 @@ fn undo_plans_for_every_receipt_of_a_release() {
         assert!(is_plan || has_reason, "{}: {}", path.display(), run.all());
         planned += usize::from(is_plan);
     }
-    // Release 0.4.0 has a plan for as many of them.
+    // The others have no step that can be undone.
     assert!(planned >= 19, "{planned}");
 }
 
