@@ -34,13 +34,13 @@ pub fn load_credentials(files: &CredentialFiles, nodes: &[Node]) -> Result<Crede
     let (CredentialFiles::Kubeconfig { on, .. } | CredentialFiles::Files { on, .. }) = files;
     let node = nodes.iter().find(|node| node.name.as_str() == on);
     let node =
-        node.ok_or_else(|| StepError::Missing(format!("node {on} is not known to this run")))?;
+        node.ok_or_else(|| StepError::Message(format!("node {on} is not known to this run")))?;
     match files {
         CredentialFiles::Kubeconfig { path, .. } => {
             let bytes = Zeroizing::new(read_required(node, path)?);
             let directory = path.parent().unwrap_or(Path::new("/"));
             let unusable = |error: &dyn std::error::Error| {
-                StepError::Missing(format!("{} on {on}: {error}", path.display()))
+                StepError::Message(format!("{} on {on}: {error}", path.display()))
             };
             // It may hold a key.
             let text = decode_text(&bytes).map_err(|error| unusable(&error))?;

@@ -63,7 +63,7 @@ impl Context {
     pub(super) fn node(&self, name: &str) -> Result<&Node, StepError> {
         let found = self.nodes.iter().find(|node| node.name.as_str() == name);
         let node = found
-            .ok_or_else(|| StepError::Missing(format!("node {name} is not known to this run")))?;
+            .ok_or_else(|| StepError::Message(format!("node {name} is not known to this run")))?;
         self.ensure_same_root(node)?;
         Ok(node)
     }
@@ -119,7 +119,7 @@ impl Context {
     }
 
     pub(super) fn access(&self) -> Result<&ClusterAccess, StepError> {
-        let missing = || StepError::Missing("this run has no access to etcd".into());
+        let missing = || StepError::Message("this run has no access to etcd".into());
         self.access.as_ref().ok_or_else(missing)
     }
 
@@ -129,7 +129,7 @@ impl Context {
     }
 
     pub(super) fn store(&self) -> Result<&S3Access, StepError> {
-        let missing = || StepError::Missing("this run has no access to a store".into());
+        let missing = || StepError::Message("this run has no access to a store".into());
         self.store.as_ref().ok_or_else(missing)
     }
 }

@@ -81,10 +81,10 @@ pub enum StepError {
     /// The receipt can't be written, so the step could not be undone later.
     #[error("the record of this run can't be written")]
     Record(#[from] super::receipt_file::ReceiptError),
-    /// This run lacks a node, a CA or access that the plan needs; also any other error that is only
-    /// a message.
+    /// Any other failure, such as a program that has exited with an error, or a host that this run
+    /// has no access to.
     #[error("{0}")]
-    Missing(String),
+    Message(String),
 }
 
 impl StepError {

@@ -138,9 +138,9 @@ mod tests {
         let attempts = Cell::new(0);
         let attempt = async || {
             attempts.set(attempts.get() + 1);
-            Err::<(), _>(StepError::Missing(attempts.get().to_string()))
+            Err::<(), _>(StepError::Message(attempts.get().to_string()))
         };
-        let is_transient = |error: &StepError| matches!(error, StepError::Missing(it) if it != "3");
+        let is_transient = |error: &StepError| matches!(error, StepError::Message(it) if it != "3");
         assert!(
             Poll::new(LONG, Duration::ZERO)
                 .retry(is_transient, attempt)

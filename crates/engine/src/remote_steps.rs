@@ -102,7 +102,7 @@ impl RemoteStepError {
                 expected,
                 found,
             },
-            Self::Other(text) => StepError::Missing(text),
+            Self::Other(text) => StepError::Message(text),
         }
     }
 }
@@ -127,7 +127,7 @@ impl Context {
         step: &Step,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let none = || StepError::Missing(format!("{}: not a step that an agent runs", step.action));
+        let none = || StepError::Message(format!("{}: not a step that an agent runs", step.action));
         let params = step.action.restored_data_dir().ok_or_else(none)?;
         tracing::info!("{}: {}", host.name(), step.action);
         let snapshot = self.snapshot_of(params)?;
@@ -303,7 +303,7 @@ fn call<T: DeserializeOwned>(
     bytes: &[u8],
     on_progress: &mut dyn FnMut(Option<Payload>) -> bool,
 ) -> Result<T, StepError> {
-    let invalid_response = |error: serde_json::Error| StepError::Missing(error.to_string());
+    let invalid_response = |error: serde_json::Error| StepError::Message(error.to_string());
     match host.run_job(JOB, encode(request), bytes, on_progress) {
         Ok((response, _)) => decode(&response).map_err(invalid_response),
         Err(RpcError::Failed(why)) => {
@@ -346,7 +346,7 @@ fn send_snapshot(
             return Ok(());
         }
     }
-    Err(StepError::Missing("interrupted".to_owned()))
+    Err(StepError::Message("interrupted".to_owned()))
 }
 
 /// The snapshots uploaded to an agent. Their files are unnamed, so they disappear with the process.
@@ -372,7 +372,7 @@ impl AgentState {
             Err(format!("unknown job {}", job.name))
         };
         let request: DataRequest =
-            request.map_err(|error| encode_error(&StepError::Missing(error)))?;
+            request.map_err(|error| encode_error(&StepError::Message(error)))?;
         self.handle(request, job)
             .map_err(|error| encode_error(&error))
     }
@@ -381,7 +381,7 @@ impl AgentState {
         let on = request.on;
         let name = on.parse();
         let name =
-            name.map_err(|_| StepError::Missing(format!("{on} is not a valid node name")))?;
+            name.map_err(|_| StepError::Message(format!("{on} is not a valid node name")))?;
         let mut context = Context {
             nodes: vec![Node {
                 name,
@@ -471,7 +471,7 @@ impl AgentState {
 fn runtime() -> Result<tokio::runtime::Runtime, StepError> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build();
-    runtime.map_err(|error| StepError::Missing(format!("start a runtime: {error}")))
+    runtime.map_err(|error| StepError::Message(format!("start a runtime: {error}")))
 }
 
 /// Executes the step until it finishes or is cancelled.
@@ -485,7 +485,7 @@ fn execute(context: &mut Context, step: &Step, job: &Job<'_>) -> Result<Outcome,
         };
         tokio::select! {
             done = context.execute(step, &progress) => done,
-            () = cancelled => Err(StepError::Missing("interrupted".to_owned())),
+            () = cancelled => Err(StepError::Message("interrupted".to_owned())),
         }
     })
 }

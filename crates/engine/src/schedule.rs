@@ -67,7 +67,7 @@ impl Reporter {
 impl Drop for Reporter {
     fn drop(&mut self) {
         let lost = || {
-            Err(StepError::Missing(
+            Err(StepError::Message(
                 "its thread ended without a result".into(),
             ))
         };

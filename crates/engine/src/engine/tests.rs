@@ -49,7 +49,7 @@ impl Executor for Effects {
             self.present.insert(key(step));
         }
         if fails {
-            Err(StepError::Missing("as told".into()))
+            Err(StepError::Message("as told".into()))
         } else {
             Ok(Outcome::Plain)
         }
@@ -57,13 +57,13 @@ impl Executor for Effects {
 
     async fn undo(&mut self, step: &Step, _outcome: &Outcome) -> Result<(), StepError> {
         if self.in_doubt && matches!(step.action, Action::Promote(_)) {
-            return Err(StepError::Missing("no answer".into()));
+            return Err(StepError::Message("no answer".into()));
         }
         if self
             .fails_to_undo
             .is_some_and(|what| key(step).contains(what))
         {
-            return Err(StepError::Missing("it is in use".into()));
+            return Err(StepError::Message("it is in use".into()));
         }
         self.present.remove(&key(step));
         Ok(())

@@ -23,7 +23,7 @@ impl Operation for AllowKubeletAccess {
     ) -> Result<Outcome, StepError> {
         let pem = context.node(on)?.read(&self.certificate)?;
         let certificate = first_certificate(&pem.unwrap_or_default()).map_err(|error| {
-            StepError::Missing(format!("{} on {on}: {error}", self.certificate.display()))
+            StepError::Message(format!("{} on {on}: {error}", self.certificate.display()))
         })?;
         if certificate.subject.text != format!("CN={USER}") {
             return Ok(Outcome::Unchanged);

@@ -33,7 +33,7 @@ impl Operation for ApplyAddon {
     ) -> Result<Outcome, StepError> {
         let bytes = Zeroizing::new(files::read(&self.from)?);
         expect(&self.from, &self.expect, Some(&bytes))?;
-        let text = decode_text(&bytes).map_err(|error| StepError::Missing(error.to_string()))?;
+        let text = decode_text(&bytes).map_err(|error| StepError::Message(error.to_string()))?;
         let (node, access) = (context.node(on)?, api_access(&self.api, context)?);
         let record = async |digest: Option<String>| {
             let patch = json!({"data": {&self.name: digest}});
@@ -69,7 +69,7 @@ impl Operation for ApplyAddon {
             )
         };
         let apply = async || tool::with_files(node, &[(FILE, text.as_bytes())], kubectl);
-        let has_failed = |error: &StepError| matches!(error, StepError::Missing(_));
+        let has_failed = |error: &StepError| matches!(error, StepError::Message(_));
         let poll = Poll::for_seconds(RETRY_SECONDS, Duration::from_secs(1));
         poll.retry(has_failed, apply).await?;
         record(Some(sha256(&bytes))).await?;

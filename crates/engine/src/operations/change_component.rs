@@ -138,7 +138,7 @@ impl Operation for ProveComponent {
         tokio::select! {
             served = wait(&self.serves, &self.old_processes, context, on, progress) => served,
             () = crash => {
-                let error = StepError::Missing(format!("{program} on {on} does not start with the new settings"));
+                let error = StepError::Message(format!("{program} on {on} does not start with the new settings"));
                 let logged = static_pod::logged_by_pod(node, program);
                 Err(StepError::Pod {
                     error: Box::new(error),

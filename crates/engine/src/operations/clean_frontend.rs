@@ -19,7 +19,7 @@ impl Operation for CleanFrontend {
     }
 
     async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
-        Err(StepError::Missing(format!(
+        Err(StepError::Message(format!(
             "{on} may have lost its front end"
         )))
     }

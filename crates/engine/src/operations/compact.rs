@@ -22,7 +22,7 @@ impl Operation for Compact {
             Self::CURRENT => view.revision(),
             revision => Some(Revision(revision)),
         };
-        let unknown = || StepError::Missing("no member reports its revision".to_owned());
+        let unknown = || StepError::Message("no member reports its revision".to_owned());
         let revision = revision.ok_or_else(unknown)?;
         // One request reaches all members, but only the one that is asked waits for its own work.
         for url in view.live_endpoints() {
@@ -45,10 +45,10 @@ impl Operation for Compact {
         let connection = Connection::to_any(&access.endpoints, access).await?;
         if self.revision == Self::CURRENT {
             let why = "the compaction may have taken effect";
-            return Err(StepError::Missing(why.to_owned()));
+            return Err(StepError::Message(why.to_owned()));
         }
         if connection.is_compacted_to(Revision(self.revision)).await? {
-            return Err(StepError::Missing(
+            return Err(StepError::Message(
                 "the compaction has taken effect".to_owned(),
             ));
         }

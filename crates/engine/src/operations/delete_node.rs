@@ -37,7 +37,7 @@ impl Operation for DeleteNode {
 
     async fn undo(&self, context: &Context, _on: &str, _: &Outcome) -> Result<(), StepError> {
         let found = api_access(&self.api, context)?.object(&self.path()).await?;
-        let gone = || StepError::Missing(format!("the Node {} is deleted", self.name));
+        let gone = || StepError::Message(format!("the Node {} is deleted", self.name));
         found.map(drop).ok_or_else(gone)
     }
 }

@@ -35,7 +35,7 @@ impl Operation for Disarm {
             connection.remove_key(PROBE_KEY).await?;
             if written.as_ref().is_err_and(ClusterError::is_over_quota) {
                 let status = connection.status().await?;
-                return Err(StepError::Missing(format!(
+                return Err(StepError::Message(format!(
                     "{url} is still over its quota, with {} in use of {}. If most is in use, \
                      delete keys, or raise etcd.quotaBackendBytes and run {}. Then: {}",
                     bytes(status.db_in_use),

@@ -39,7 +39,7 @@ async fn set(context: &Context, target: Option<&EtcdVersion>) -> Result<(), Step
     let access = context.access()?;
     let view = observe_settled(access).await?;
     if let Some(silent) = view.members.iter().find(|member| member.status.is_err()) {
-        return Err(StepError::Missing(format!(
+        return Err(StepError::Message(format!(
             "{} does not answer, so the state of the downgrade is unknown",
             silent.info.display_name()
         )));

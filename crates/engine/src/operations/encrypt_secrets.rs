@@ -41,7 +41,7 @@ impl Operation for EncryptSecrets {
             let found = Zeroizing::new(files::read(&path)?);
             let edited = with_identity_last(&String::from_utf8_lossy(&found));
             let edited =
-                Zeroizing::new(edited.map_err(|why| StepError::Missing(format!("{path}: {why}")))?);
+                Zeroizing::new(edited.map_err(|why| StepError::Message(format!("{path}: {why}")))?);
             files::write_atomic(&path, edited.as_bytes(), MODE)?;
         }
         Ok(Outcome::Plain)

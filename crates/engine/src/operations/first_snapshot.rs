@@ -116,5 +116,5 @@ fn last_run(step: &FirstSnapshot, node: &Node) -> Result<Option<LastRun>, StepEr
 
 pub(super) fn failure(node: &Node, why: &str) -> StepError {
     let why = etcdha_model::without_credentials(why);
-    StepError::Missing(format!("the job failed on {}: {why}", node.name))
+    StepError::Message(format!("the job failed on {}: {why}", node.name))
 }

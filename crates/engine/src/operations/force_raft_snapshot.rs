@@ -41,7 +41,7 @@ impl Operation for ForceRaftSnapshot {
                     break snap;
                 }
                 if done > total {
-                    return Err(StepError::Missing(format!(
+                    return Err(StepError::Message(format!(
                         "{directory} has no new .snap file after {done} entries"
                     )));
                 }
@@ -81,7 +81,7 @@ fn ensure_no_v2_data(
     snap: &SnapFile,
     release: Option<&EtcdVersion>,
 ) -> Result<(), StepError> {
-    let damaged = |error| StepError::Missing(format!("{name}: {error}"));
+    let damaged = |error| StepError::Message(format!("{name}: {error}"));
     let refuse = |what: String, fix: &str| {
         Err(StepError::Refused {
             id: RefusalId::V2Data,

@@ -45,7 +45,7 @@ impl Operation for ImportImages {
         }
         let present = containerd::images(&node.host)?;
         match self.names().find(|name| !present.contains(*name)) {
-            Some(name) => Err(StepError::Missing(format!(
+            Some(name) => Err(StepError::Message(format!(
                 "the packages list the image {name}, but their archive does not hold it"
             ))),
             None => Ok(Outcome::Plain),

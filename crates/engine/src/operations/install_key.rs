@@ -48,7 +48,7 @@ impl Operation for InstallKey {
                 .map(|ca| install_ca(self, context, on, ca)),
         };
         let lacking = || {
-            StepError::Missing(format!(
+            StepError::Message(format!(
                 "the record of the rotation on {on} lacks {}",
                 self.key.noun()
             ))
@@ -58,7 +58,7 @@ impl Operation for InstallKey {
 
     /// A file may have been replaced before the step failed, so it never counts as undone.
     async fn undo(&self, _: &Context, _: &str, _: &Outcome) -> Result<(), StepError> {
-        Err(StepError::Missing(
+        Err(StepError::Message(
             "a rotation only goes forward".to_owned(),
         ))
     }
@@ -80,7 +80,7 @@ fn install_ca(
     let [cert, key] = ["crt", "key"].map(|it| step.moved.place_of(usual.with_extension(it)));
     let cert_path = context.path(on, &cert)?;
     let mut bundle = chains(&files::read(&cert_path)?)
-        .map_err(StepError::Missing)?
+        .map_err(StepError::Message)?
         .concat();
     let [old, new] = [&ca.old, &ca.new].map(|text| first_certificate(text.as_bytes()).map_err(pki));
     replace_ca(&mut bundle, &old?, &new?);
@@ -140,7 +140,7 @@ fn install_encryption_key(
 ) -> Result<(), StepError> {
     let path = step.configuration.as_ref().ok_or_else(missing_params)?;
     let path = context.path(on, path)?;
-    let unusable = |why: &dyn std::fmt::Display| StepError::Missing(format!("{path}: {why}"));
+    let unusable = |why: &dyn std::fmt::Display| StepError::Message(format!("{path}: {why}"));
     let found = Zeroizing::new(files::read(&path)?);
     let found = decode_text(&found).map_err(|error| unusable(&error))?;
     let place = match step.stage {

@@ -19,7 +19,7 @@ pub(super) const CERT_MODE: u32 = 0o644;
 pub(super) const KEYS_DIR_MODE: u32 = 0o700;
 
 pub(super) fn authority(context: &Context) -> Result<&CertificateAuthority, StepError> {
-    let missing = || StepError::Missing("this run has no CA to sign with".into());
+    let missing = || StepError::Message("this run has no CA to sign with".into());
     context.authority.as_ref().ok_or_else(missing)
 }
 
@@ -37,7 +37,7 @@ pub(super) fn pki(error: impl std::error::Error + Send + Sync + 'static) -> Step
 }
 
 pub(super) fn missing_params() -> StepError {
-    StepError::Missing(
+    StepError::Message(
         "a plan from a receipt can't issue certificates: run the command again".into(),
     )
 }

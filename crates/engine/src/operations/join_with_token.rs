@@ -22,7 +22,7 @@ impl Operation for JoinWithToken {
         if stat::exists(node.path(KUBELET_CONF))? {
             return Ok(Outcome::Unchanged);
         }
-        let missing = || StepError::Missing("a receipt does not hold the token".into());
+        let missing = || StepError::Message("a receipt does not hold the token".into());
         let token = self.token.get().ok_or_else(missing)?.0.as_str();
         let checks = self.ignored_checks.join(",");
         let ignored = format!("--ignore-preflight-errors={checks}");
@@ -41,7 +41,7 @@ impl Operation for JoinWithToken {
     async fn undo(&self, context: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
         if stat::exists(context.node(on)?.path(KUBELET_CONF))? {
             let why = format!("{on} is a node of the cluster by now");
-            return Err(StepError::Missing(why));
+            return Err(StepError::Message(why));
         }
         Ok(())
     }

@@ -178,7 +178,7 @@ mod tests {
                 write(keys.join(name));
             }
             write(KubeadmJoin::MANIFESTS[0].into());
-            Err(StepError::Missing("killed".into()))
+            Err(StepError::Message("killed".into()))
         };
         repeatable(&node, keys, killed_at_its_end).unwrap_err();
         for name in ["ca.crt", "sa.pub"] {
@@ -200,7 +200,7 @@ mod tests {
         let listed = || files::list(node.path(keys)).unwrap().join(" ");
         write("ca.crt", "the user's CA, whose key is elsewhere");
         write("front-proxy-client.key", "the user's key");
-        let killed = || Err(StepError::Missing("killed".into()));
+        let killed = || Err(StepError::Message("killed".into()));
         let first_call = || {
             write("apiserver.key", "key");
             write("apiserver.crt", "certificate");

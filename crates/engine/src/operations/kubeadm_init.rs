@@ -63,7 +63,7 @@ impl Operation for KubeadmInit {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let node = context.node(on)?;
-        let missing = || StepError::Missing("this step has no configuration".into());
+        let missing = || StepError::Message("this step has no configuration".into());
         let input = self.files.get().ok_or_else(missing)?;
         let ignored = self.ignored_checks.join(",");
         let ignored = format!("--ignore-preflight-errors={ignored}");
@@ -97,10 +97,10 @@ impl Operation for KubeadmInit {
     async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
         match self.part {
             InitPart::Preflight | InitPart::Ca => Ok(()),
-            InitPart::Restored => Err(StepError::Missing(format!(
+            InitPart::Restored => Err(StepError::Message(format!(
                 "the nodes may be using the control plane of {on} by now"
             ))),
-            InitPart::Cluster => Err(StepError::Missing(format!(
+            InitPart::Cluster => Err(StepError::Message(format!(
                 "{on} may have a control plane by now; {} removes it",
                 WorkflowRequest::Reset
             ))),

@@ -50,7 +50,7 @@ impl Operation for KubeadmJoin {
         let node = context.node(on)?;
         match self.part {
             JoinPart::Node if !stat::exists(node.path(KUBELET_CONF))? => Ok(()),
-            JoinPart::Node | JoinPart::Mark => Err(StepError::Missing(format!(
+            JoinPart::Node | JoinPart::Mark => Err(StepError::Message(format!(
                 "{on} is a node of the cluster by now"
             ))),
             JoinPart::ControlPlane => {

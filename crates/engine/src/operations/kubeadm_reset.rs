@@ -47,12 +47,12 @@ impl Operation for KubeadmReset {
         // kubeadm only warns of what it fails to remove.
         if stat::exists(node.path(KUBELET_CONF))? {
             let what = format!("kubeadm reset has left {KUBELET_CONF} on {on}");
-            return Err(StepError::Missing(what));
+            return Err(StepError::Message(what));
         }
         Ok(Outcome::Plain)
     }
 
     async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
-        Err(StepError::Missing(format!("{on} may be partly reset")))
+        Err(StepError::Message(format!("{on} may be partly reset")))
     }
 }

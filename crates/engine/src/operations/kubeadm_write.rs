@@ -17,7 +17,7 @@ impl Operation for KubeadmWrite {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let node = context.node(on)?;
-        let missing = || StepError::Missing("this step has no configuration".into());
+        let missing = || StepError::Message("this step has no configuration".into());
         let input = self.files.get().ok_or_else(missing)?;
         let mut is_complete = true;
         for path in self.written() {

@@ -29,6 +29,6 @@ impl Operation for MarkMaster {
     }
 
     async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
-        Err(StepError::Missing(format!("{on} may be a master by now")))
+        Err(StepError::Message(format!("{on} may be a master by now")))
     }
 }

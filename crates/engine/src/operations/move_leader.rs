@@ -31,7 +31,7 @@ impl Operation for MoveLeader {
             let named = view.voters().find(|it| it.info.name == self.name);
             let to = self.to.or(named.map(|member| member.info.id));
             let to =
-                to.ok_or_else(|| StepError::Missing(format!("{} does not vote", self.name)))?;
+                to.ok_or_else(|| StepError::Message(format!("{} does not vote", self.name)))?;
             let last = match view.leader() {
                 Some(leader) if leader.info.id == to => return Ok(Ok(())),
                 Some(leader) if self.away_from.is_some_and(|from| leader.info.id != from) => {
@@ -43,7 +43,7 @@ impl Operation for MoveLeader {
                     let name = leader.info.display_name();
                     let url = leader.info.client_urls.first();
                     let url =
-                        url.ok_or_else(|| StepError::Missing(format!("{name} has no URL")))?;
+                        url.ok_or_else(|| StepError::Message(format!("{name} has no URL")))?;
                     let result = match Connection::open(url, access).await {
                         Ok(connection) => connection.move_leader(to).await,
                         Err(error) => Err(error),

@@ -51,7 +51,7 @@ pub(super) fn ensure_not_joined_since(node: &Node, was_in_use: bool) -> Result<(
     if !has_joined_since(node, was_in_use)? {
         return Ok(());
     }
-    Err(StepError::Missing(format!(
+    Err(StepError::Message(format!(
         "{} has joined a cluster since, and needs its packages: run kubeadm reset there first",
         node.name
     )))

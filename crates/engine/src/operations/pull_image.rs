@@ -39,7 +39,7 @@ impl Operation for PullImage {
             .concat())
         };
         match pulled {
-            Err(StepError::Missing(why)) => Err(StepError::Refused {
+            Err(StepError::Message(why)) => Err(StepError::Refused {
                 id: RefusalId::ImageMissing,
                 what: format!("{on} can't get the image {image}\n{why}"),
                 fix: format!(

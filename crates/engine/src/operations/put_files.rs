@@ -16,7 +16,7 @@ impl Operation for PutFiles {
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         if self.files().len() != self.paths.len() {
-            return Err(StepError::Missing("this step has no contents".into()));
+            return Err(StepError::Message("this step has no contents".into()));
         }
         for file in self.files() {
             let path = context.path(on, &file.path)?;

@@ -58,13 +58,13 @@ impl Operation for RecordRotation {
 pub(super) fn read_record(node: &Node, directory: &Path) -> Result<RotationRecord, StepError> {
     let path = node.path(directory.join(RotationRecord::FILE_NAME));
     RotationRecord::parse(&Zeroizing::new(files::read(&path)?))
-        .map_err(|why| StepError::Missing(format!("{path}: {why}")))
+        .map_err(|why| StepError::Message(format!("{path}: {why}")))
 }
 
 /// Returns 32 random bytes in base64, which every provider with keys takes.
 pub(super) fn encryption_secret() -> Result<SecretText, StepError> {
     let mut bytes = Zeroizing::new([0; 32]);
     aws_lc_rs::rand::fill(&mut *bytes)
-        .map_err(|_| StepError::Missing("no random numbers are available".to_owned()))?;
+        .map_err(|_| StepError::Message("no random numbers are available".to_owned()))?;
     Ok(SecretText(STANDARD.encode(bytes.as_slice()).into()))
 }

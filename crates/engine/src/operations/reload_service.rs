@@ -37,7 +37,7 @@ impl Operation for ReloadService {
             let log = recent_log(&node.host, unit, 30)?;
             let last = Vec::from_iter(log.lines());
             let last = last[last.len().saturating_sub(8)..].join("\n");
-            return Err(StepError::Missing(format!(
+            return Err(StepError::Message(format!(
                 "{unit} has failed on {on}:\n{last}"
             )));
         }

@@ -71,7 +71,7 @@ impl Operation for ReplaceCertificates {
             .zip(self.edits.get().ok_or_else(missing_params)?)
         {
             if chains(&Zeroizing::new(files::read(context.path(on, path)?)?)).as_ref() == Ok(new) {
-                return Err(StepError::Missing(format!(
+                return Err(StepError::Message(format!(
                     "{} was replaced already",
                     path.display()
                 )));

@@ -79,7 +79,7 @@ impl Operation for RestartMember {
         if found.is_some_and(|found| FileExpectation::of(&found) == self.file.expect) {
             // An earlier rollback may have been killed before it could put the new files back.
             return match (&self.old_release, release_for_data(self, node)?) {
-                (Some(old), Some(needed)) if needed > old.minor() => Err(StepError::Missing(
+                (Some(old), Some(needed)) if needed > old.minor() => Err(StepError::Message(
                     RestartMember::data_is_upgraded(on, old, needed),
                 )),
                 _ => Ok(()),
@@ -88,7 +88,7 @@ impl Operation for RestartMember {
         if self.old_release.is_some() {
             let view = observe(context.access()?).await.ok();
             self.ensure_old_release_starts(on, release_for_data(self, node)?, view.as_ref())
-                .map_err(StepError::Missing)?;
+                .map_err(StepError::Message)?;
         }
         // With fewer than three members, none may answer until the old file is restored.
         if !self.pauses_writes {
@@ -126,7 +126,7 @@ async fn roll_back(
     let needed = match release_for_data(step, node)? {
         Some(needed) => needed,
         None if was_readable => {
-            return Err(StepError::Missing(format!(
+            return Err(StepError::Message(format!(
                 "{on} has the files of etcd {old} again, but its database can no longer be \
                      read, so it is unknown whether that release starts; look with {}",
                 Query::Status
@@ -141,7 +141,7 @@ async fn roll_back(
         files::write_atomic(node.path(&file.path), &text, file.mode)?;
     }
     restart(step, context, on, &drop).await?;
-    Err(StepError::Missing(RestartMember::data_is_upgraded(
+    Err(StepError::Message(RestartMember::data_is_upgraded(
         on, old, needed,
     )))
 }

@@ -56,7 +56,7 @@ async fn retire(
         return Ok(());
     };
     let unreadable = || {
-        StepError::Missing(format!(
+        StepError::Message(format!(
             "{} in the ConfigMap {} can't be edited",
             published.key, published.name
         ))

@@ -38,7 +38,7 @@ impl Operation for ReviveService {
                 sleep(INTERVAL).await;
                 let lines = pod_log::exit_of_service(&journal(host, unit, SystemTime::UNIX_EPOCH)?);
                 return Err(StepError::Pod {
-                    error: Box::new(StepError::Missing(format!("{unit} has exited again"))),
+                    error: Box::new(StepError::Message(format!("{unit} has exited again"))),
                     reasons: lines
                         .iter()
                         .map(|line| format!("it logged: {line}"))

@@ -58,7 +58,7 @@ impl Operation for RewriteEncrypted {
             || "delete it, or add its resource to the encryption configuration".to_owned(),
             |error| error_chain(&error),
         );
-        Err(StepError::Missing(format!(
+        Err(StepError::Message(format!(
             "etcd still has {} without the new key, such as {first}: {why}",
             counted(count.outdated, "object")
         )))

@@ -34,7 +34,7 @@ impl Operation for SetClusterInfoCa {
                 return Ok(Outcome::Unchanged);
             };
             let unreadable =
-                || StepError::Missing("the kubeconfig in cluster-info can't be edited".to_owned());
+                || StepError::Message("the kubeconfig in cluster-info can't be edited".to_owned());
             let mut all = chains(text.as_bytes()).map_err(|_| unreadable())?;
             for old in all.iter_mut().flatten() {
                 if let Some(new) = renewed

@@ -79,7 +79,7 @@ async fn restore(hosts: &Hosts, step: &SetKernel) -> Result<(), StepError> {
 
 fn parse(text: &str) -> Result<Frontend, StepError> {
     let checked = Frontend::parse(text);
-    let broken = |error| StepError::Missing(format!("the plan's front end can't be read: {error}"));
+    let broken = |error| StepError::Message(format!("the plan's front end can't be read: {error}"));
     checked.map(|checked| checked.frontend).map_err(broken)
 }
 

@@ -118,11 +118,11 @@ impl<'a> NewKey<'a> {
 
 /// Writes the old CA's certificate, which is the second one in the file of the rotation.
 fn keep_old_certificate(rotation: &HostPath, copy: &HostPath) -> Result<(), StepError> {
-    let all = chains(&KeyFile::read(rotation)?.pem).map_err(StepError::Missing)?;
+    let all = chains(&KeyFile::read(rotation)?.pem).map_err(StepError::Message)?;
     let all = all.concat();
     let old = all
         .get(1..2)
-        .ok_or_else(|| StepError::Missing(format!("{rotation} lacks the old CA")))?;
+        .ok_or_else(|| StepError::Message(format!("{rotation} lacks the old CA")))?;
     if !stat::exists(copy)? {
         files::write_new(copy, pem(old).as_bytes(), CERT_MODE)?;
     }

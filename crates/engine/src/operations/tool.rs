@@ -73,7 +73,7 @@ pub(super) fn frontend(node: &Node, args: &[&str]) -> Result<(), StepError> {
         return Ok(());
     }
     let (command, name, text) = (args.join(" "), &node.name, output.text.trim());
-    Err(StepError::Missing(format!(
+    Err(StepError::Message(format!(
         "etcdha {command} on {name} failed:\n{text}"
     )))
 }
@@ -104,7 +104,7 @@ pub(super) fn run(
     };
     let program = command.iter().find(|word| !word.contains('='));
     let (program, last) = (program.unwrap_or(&""), Vec::from(last).join("\n"));
-    Err(StepError::Missing(format!(
+    Err(StepError::Message(format!(
         "{program} on {} {ending}:\n{last}",
         node.name
     )))

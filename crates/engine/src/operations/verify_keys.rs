@@ -67,7 +67,7 @@ impl Operation for VerifyKeys {
             master: context.node(self.master.as_str())?,
             access: api_access(&self.api, context)?,
             hosts: Hosts::as_seen_from(&node.host)
-                .ok_or_else(|| StepError::Missing(format!("{on} has no ssh:")))?,
+                .ok_or_else(|| StepError::Message(format!("{on} has no ssh:")))?,
             poll: Poll::for_seconds(self.deadline_seconds, Duration::from_secs(1))
                 .reporting(progress),
             timeout: context.request_timeout(REQUEST_TIMEOUT),
@@ -224,7 +224,7 @@ impl Prover<'_> {
     async fn verify_tokens(&self, key: &RecordedTokenKey) -> Result<(), StepError> {
         let new = request_token(&self.access, 600).await?;
         if key_id_of(new.as_bytes()).as_ref() != Some(&key.id) {
-            return Err(StepError::Missing(format!(
+            return Err(StepError::Message(format!(
                 "the apiserver of {} does not sign tokens with the new key",
                 self.node.name
             )));

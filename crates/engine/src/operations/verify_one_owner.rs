@@ -62,7 +62,7 @@ fn has_address(node: &Node, address: IpAddr) -> Result<bool, StepError> {
         IpAddr::V4(_) => "/proc/net/fib_trie",
         IpAddr::V6(_) => "/proc/net/if_inet6",
     };
-    let missing = || StepError::Missing(format!("{} has no {file}", node.name));
+    let missing = || StepError::Message(format!("{} has no {file}", node.name));
     let table = node.read(Path::new(file))?.ok_or_else(missing)?;
     Ok(is_local(&String::from_utf8_lossy(&table), address))
 }

@@ -160,7 +160,7 @@ fn write_mark(
         old_data: member.before.clone(),
     };
     let json = serde_json::to_vec_pretty(&mark)
-        .map_err(|error| StepError::Missing(format!("encode the mark: {error}")))?;
+        .map_err(|error| StepError::Message(format!("encode the mark: {error}")))?;
     let local = node.path(&path);
     if let Some(parent) = local.parent() {
         files::ensure_dir(parent, 0o700)?;

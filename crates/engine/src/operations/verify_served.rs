@@ -20,7 +20,7 @@ impl Operation for VerifyServed {
     ) -> Result<Outcome, StepError> {
         for (host, port, path) in &self.servers {
             let wanted = chains(&files::read(context.path(on, path)?)?)
-                .map_err(StepError::Missing)?
+                .map_err(StepError::Message)?
                 .concat();
             let check = async || {
                 Ok(

@@ -25,7 +25,7 @@ impl Operation for VerifyTrust {
     ) -> Result<Outcome, StepError> {
         let (node, mut access) = (context.node(on)?, context.access()?.clone());
         access.hosts = Hosts::as_seen_from(&node.host)
-            .ok_or_else(|| StepError::Missing(format!("{on} has no ssh:")))?;
+            .ok_or_else(|| StepError::Message(format!("{on} has no ssh:")))?;
         let ca = access.tls.take().map(|it| it.ca).unwrap_or_default();
         for probe in self.probes.get().ok_or_else(missing_params)? {
             let (url, key) = (&probe.url, KeyFile::read(node.path(&probe.key))?);

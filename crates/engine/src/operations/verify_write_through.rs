@@ -270,7 +270,7 @@ async fn write_directly_once(
 fn token() -> Result<String, StepError> {
     let mut bytes = [0_u8; 16];
     rand::fill(&mut bytes)
-        .map_err(|_| StepError::Missing("failed to generate random numbers".into()))?;
+        .map_err(|_| StepError::Message("failed to generate random numbers".into()))?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 

@@ -22,7 +22,7 @@ impl Operation for WaitApi {
     ) -> Result<Outcome, StepError> {
         let hosts = Hosts::as_seen_from(&context.node(on)?.host);
         let access = ApiAccess {
-            hosts: hosts.ok_or_else(|| StepError::Missing(format!("{on} has no ssh:")))?,
+            hosts: hosts.ok_or_else(|| StepError::Message(format!("{on} has no ssh:")))?,
             timeout: context.request_timeout(REQUEST_TIMEOUT),
             ..api_access(&self.api, context)?
         };

@@ -39,7 +39,7 @@ pub(super) async fn check(
 ) -> Result<Result<Outcome, String>, StepError> {
     let name = &node.name;
     let hosts = Hosts::as_seen_from(&node.host);
-    let hosts = hosts.ok_or_else(|| StepError::Missing(format!("{name} has no ssh:")))?;
+    let hosts = hosts.ok_or_else(|| StepError::Message(format!("{name} has no ssh:")))?;
     let Some(process) = node.processes(&step.program)?.pop() else {
         return Ok(Err("it does not run".to_owned()));
     };

@@ -39,7 +39,7 @@ impl Operation for WaitRestarted {
         let found = waited
             .map_err(|error| keep_files(self, context, on, explain(context, [on], ETCD, error)))?;
         match &self.release {
-            Some(wanted) if found.parse().as_ref() != Ok(wanted) => Err(StepError::Missing(
+            Some(wanted) if found.parse().as_ref() != Ok(wanted) => Err(StepError::Message(
                 format!("{on} has started etcd {found}, expected {wanted}"),
             )),
             _ => Ok(Outcome::Plain),

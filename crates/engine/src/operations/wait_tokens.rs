@@ -38,7 +38,7 @@ impl Operation for WaitTokens {
         let (node, access) = (context.node(on)?, api_access(&self.api, context)?);
         let kubelet = node.processes("kubelet")?.pop();
         let kubelet = kubelet
-            .ok_or_else(|| StepError::Missing(format!("the kubelet of {on} does not run")))?;
+            .ok_or_else(|| StepError::Message(format!("the kubelet of {on} does not run")))?;
         let flags = flag_values(kubelet.argv.iter().skip(1).map(String::as_str));
         let root = flags.get("root-dir").and_then(|values| values.last());
         let root = Path::new(root.map_or("/var/lib/kubelet", String::as_str));

@@ -33,7 +33,7 @@ pub(super) fn make(
     let founding = params.founding()?;
     let member = founding
         .member(&params.member)
-        .ok_or_else(|| StepError::Missing(format!("{} is not among the members", params.member)))?;
+        .ok_or_else(|| StepError::Message(format!("{} is not among the members", params.member)))?;
     let mut data = StagedDir::begin(&paths.data)?;
     let wal = paths.wal.as_deref().map(StagedDir::begin).transpose()?;
     let contents = data.contents();

@@ -129,7 +129,7 @@ pub(crate) async fn run_blocking(
     loop {
         tokio::select! {
             made = &mut work => {
-                let lost = |error| StepError::Missing(format!("the restore task failed: {error}"));
+                let lost = |error| StepError::Message(format!("the restore task failed: {error}"));
                 return made.map_err(lost)?;
             }
             _ = ticker.tick() => progress(Progress {

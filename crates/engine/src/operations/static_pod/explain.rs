@@ -74,7 +74,7 @@ pub(in crate::operations) async fn exit_of_etcd(
     }
     let log = unit.map(|unit| format!(": journalctl -u {}", shell_word(unit)));
     Some(StepError::Pod {
-        error: Box::new(StepError::Missing(format!(
+        error: Box::new(StepError::Message(format!(
             "the new etcd of {on} has exited"
         ))),
         reasons,
