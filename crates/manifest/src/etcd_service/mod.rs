@@ -11,7 +11,7 @@ mod release;
 pub(crate) mod tests;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdha_model::systemd::{Service, ServiceFile, Specifiers, Unit, split_words, variables};
 use serde_json::{Value, json};
@@ -78,11 +78,11 @@ impl EtcdService {
 
     /// The file that `--config-file` names.
     pub fn config_path(&self) -> Option<PathBuf> {
-        let path = self
-            .as_started()
-            .ok()?
-            .remove("config-file")
-            .filter(|it| !it.is_empty())?;
+        self.config_path_in(&self.as_started().ok()?)
+    }
+
+    fn config_path_in(&self, started: &EtcdSettings) -> Option<PathBuf> {
+        let path = started.get("config-file").filter(|it| !it.is_empty())?;
         Some(self.service.working_directory.join(path))
     }
 
@@ -143,14 +143,12 @@ impl EtcdService {
     }
 
     fn all_settings(&self) -> Result<EtcdSettings, String> {
-        match self.config_tree()? {
-            Some(tree) => Ok(config_file::settings(&tree)),
-            None => {
-                let settings = self.as_started()?;
-                self.reject_comment_in_urls(&settings)?;
-                Ok(settings)
-            }
+        let started = self.as_started()?;
+        if let Some(path) = self.config_path_in(&started) {
+            return Ok(config_file::settings(&self.parse_config(&path)?));
         }
+        self.reject_comment_in_urls(&started)?;
+        Ok(started)
     }
 
     /// Unlike a shell, systemd passes a comment at the end of a line on to etcd. Such a URL would
@@ -175,14 +173,16 @@ impl EtcdService {
 
     /// Parses the file that `--config-file` names, if there is such a flag.
     fn config_tree(&self) -> Result<Option<yaml::Tree>, String> {
-        let Some(path) = self.config_path() else {
-            return Ok(None);
-        };
+        let path = self.config_path();
+        path.map(|path| self.parse_config(&path)).transpose()
+    }
+
+    fn parse_config(&self, path: &Path) -> Result<yaml::Tree, String> {
         let shown = path.display();
         let config = self.config.as_ref();
         let config = config.ok_or_else(|| format!("its {shown} does not exist"))?;
         let tree = yaml::parse(config.text.as_bytes());
-        tree.map(Some).map_err(|error| format!("{shown}:{error}"))
+        tree.map_err(|error| format!("{shown}:{error}"))
     }
 
     /// The flags and variables of the process.

@@ -32,14 +32,12 @@ impl StaticPod {
     /// # Errors
     /// The file is not exactly one Pod. The error says what was found where, and what was expected.
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
-        let tree = yaml::parse(bytes)?;
-        let pod = read_pod(&tree)?;
-        Ok(Self { tree, ..pod })
+        read_pod(yaml::parse(bytes)?)
     }
 }
 
-fn read_pod(tree: &Tree) -> Result<StaticPod, ManifestError> {
-    let root = Fields::of(tree, tree.root(), "a Pod")?;
+fn read_pod(tree: Tree) -> Result<StaticPod, ManifestError> {
+    let root = Fields::of(&tree, tree.root(), "a Pod")?;
     let kind = root.text("kind")?;
     match kind.as_ref().map(|kind| kind.value.as_str()) {
         Some("Pod") => {}
@@ -61,7 +59,6 @@ fn read_pod(tree: &Tree) -> Result<StaticPod, ManifestError> {
     let metadata = root.required("metadata")?;
     let spec = root.required("spec")?;
     Ok(StaticPod {
-        tree: tree.clone(),
         name: metadata.text("name")?,
         namespace: metadata.text("namespace")?,
         labels: metadata.texts_by_name("labels")?,
@@ -71,6 +68,7 @@ fn read_pod(tree: &Tree) -> Result<StaticPod, ManifestError> {
         containers: container::read_all(&spec)?,
         volumes: volume::read_volumes(&spec)?,
         spec_at: spec.at,
+        tree,
     })
 }
 
