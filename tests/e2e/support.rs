@@ -2,6 +2,7 @@
 //!
 //! Invariant: every wait is limited by [`TIMEOUT`], so a hanging test ends by itself.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::time::Duration;
 use std::{env, fs};
@@ -11,6 +12,8 @@ use etcdha_testbed::{
     Bed, BedConfig, Binaries, EtcdRelease, Host, HostConfig, KubeadmPki, KubeletConfig, Program,
     manifest,
 };
+use memchr::memmem;
+use regex::bytes::Regex;
 
 /// The test that acts as the `testbed` binary: see [`etcdha_testbed::entry`].
 pub(crate) const PROGRAM: Program = Program::Test("support::program");
@@ -102,4 +105,22 @@ pub(crate) fn seed() -> u64 {
 /// Parses the output of `-o json`.
 pub(crate) fn json(text: &str) -> serde_json::Value {
     serde_json::from_str(text).unwrap()
+}
+
+/// Returns what a pattern matches at each place where `start` stands: its first group if it has one,
+/// or else all of it. A log of etcd has 64 MB, which the regular expressions alone would search for a
+/// minute in the tests' unoptimized build.
+pub(crate) fn matches_at<'a>(bytes: &'a [u8], start: &str, pattern: &Regex) -> Vec<&'a str> {
+    let found = memmem::find_iter(bytes, start).filter_map(|at| {
+        let groups = pattern.captures(&bytes[at..])?;
+        str::from_utf8(groups.get(1).or(groups.get(0))?.as_bytes()).ok()
+    });
+    found.collect()
+}
+
+/// The keys of the test bed's writers in a database or a log, found without etcdha's readers.
+pub(crate) fn written_keys(bytes: &[u8]) -> BTreeSet<String> {
+    let key = Regex::new("^/testbed/[a-z0-9-]+/[0-9]{8}").unwrap();
+    let keys = matches_at(bytes, "/testbed/", &key);
+    keys.into_iter().map(str::to_owned).collect()
 }

@@ -12,9 +12,8 @@ use etcdha_testbed::etcd::{connect, wait_healthy};
 use etcdha_testbed::{capture, go_offline, wait};
 use tempfile::TempDir;
 
-use super::keys_in;
 use crate::operator;
-use crate::support::{TIMEOUT, json};
+use crate::support::{TIMEOUT, json, written_keys};
 
 pub(super) const DATABASE: &str = "snap/db";
 pub(super) const LOG: &str = "wal/0000000000000000-0000000000000000.wal";
@@ -105,7 +104,8 @@ impl Fixture {
         fixture.write(0, EARLY).await;
         for member in 0..size {
             let database = fixture.data(member).join("member").join(DATABASE);
-            let has_all = || keys_in(&fs::read(&database).unwrap_or_default()).len() == 2 * EARLY;
+            let has_all =
+                || written_keys(&fs::read(&database).unwrap_or_default()).len() == 2 * EARLY;
             wait::until_true("the early writes in the database", TIMEOUT, has_all).unwrap();
             let mut client = fixture.client(member).await;
             let status = client.status().await.unwrap();
@@ -188,7 +188,7 @@ impl Fixture {
         let has_all = || {
             let files = self.disk(learner).files.into_iter();
             let mut kept = files.filter(|(name, _)| [LOG, DATABASE].contains(&name.as_str()));
-            kept.any(|(_, bytes)| keys_in(&bytes).contains(&last))
+            kept.any(|(_, bytes)| written_keys(&bytes).contains(&last))
         };
         wait::until_true("the learner to catch up", TIMEOUT, has_all).unwrap();
     }
@@ -293,7 +293,7 @@ impl Hosts {
             code: output.status.code(),
             messages: Vec::from_iter(output.stderr.split_whitespace()).join(" "),
             is_complete: is_saved && json(&output.stdout)["complete"].as_bool().unwrap(),
-            found: keys_in(&fs::read(dir.join("rescued.db")).unwrap_or_default()),
+            found: written_keys(&fs::read(dir.join("rescued.db")).unwrap_or_default()),
         }
     }
 }

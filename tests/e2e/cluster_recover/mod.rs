@@ -5,7 +5,6 @@ mod damage;
 mod fixture;
 mod variations;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::FileExt;
 
@@ -28,14 +27,6 @@ pub(crate) fn etcd_flag() -> String {
         "--etcd-binary={}",
         Binaries::find().etcd(EtcdRelease::V3_5).unwrap().display()
     )
-}
-
-/// The writers' keys in a database or a log, found without etcdha's readers.
-fn keys_in(bytes: &[u8]) -> BTreeSet<String> {
-    let key = regex::bytes::Regex::new("/testbed/[a-z0-9-]+/[0-9]{8}").unwrap();
-    key.find_iter(bytes)
-        .map(|found| String::from_utf8_lossy(found.as_bytes()).into_owned())
-        .collect()
 }
 
 fn recover(cluster: &Cluster, code: i32, words: &[&str]) -> String {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use etcdha_model::Sha256;
 use etcdha_testbed::{Host, Writer, WriterConfig};
 
-use super::{NAMES, keys_in, recover};
+use super::{NAMES, recover};
 use crate::cluster::Cluster;
-use crate::support::TIMEOUT;
+use crate::support::{TIMEOUT, written_keys};
 
 /// Opens a member's only WAL segment, and returns it with its records.
 pub(super) fn log(host: &Host) -> (File, Vec<u8>) {
@@ -80,7 +80,10 @@ fn recover_from(cluster: &Cluster, left: &[&str], file: &str) -> (String, BTreeS
     move_lost("/var/lib/etcd/member", "/lost");
     let output = recover(cluster, 0, &[file, "--save-only", "-o", "json"]);
     move_lost("/lost", "/var/lib/etcd/member");
-    (output, keys_in(&fs::read(cluster.dir.join(file)).unwrap()))
+    (
+        output,
+        written_keys(&fs::read(cluster.dir.join(file)).unwrap()),
+    )
 }
 
 pub(super) async fn run_all(cluster: &Cluster) {
@@ -100,7 +103,10 @@ pub(super) async fn run_all(cluster: &Cluster) {
             let names: Vec<_> = left.iter().map(|at| order[*at]).collect();
             let (output, rescued) = recover_from(cluster, &names, &format!("{seed}-{number}.db"));
             let case = format!("seed {seed}, {names:?} left: {output}");
-            let on_disks: BTreeSet<_> = left.iter().flat_map(|at| keys_in(&logs[*at].1)).collect();
+            let on_disks: BTreeSet<_> = left
+                .iter()
+                .flat_map(|at| written_keys(&logs[*at].1))
+                .collect();
             assert!((&on_disks & &acked).is_subset(&rescued), "{case}");
             // Only the first member to die lacks writes, which can't be known from one disk.
             assert_eq!(acked.is_subset(&rescued), left != [0], "{case}");

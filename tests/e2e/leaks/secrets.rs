@@ -7,18 +7,28 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
+use memchr::memmem;
 use regex::bytes::Regex;
 
-/// The first line of a key in PEM, also within JSON; a backup key; a key that encrypts Secrets.
-static KEY: LazyLock<Regex> = LazyLock::new(|| {
-    let pem = r"BEGIN [A-Z]* ?PRIVATE KEY-----(?:\n|\\n)([A-Za-z0-9+/]{64})";
-    let encryption = r#"secret"?: "?([A-Za-z0-9+/]{43}=)"#;
-    Regex::new(&format!("{pem}|(AGE-SECRET-KEY-1[A-Z0-9]+)|{encryption}")).unwrap()
+use crate::support::matches_at;
+
+/// The first line of a key in PEM, also within JSON; a backup key; a key that encrypts Secrets. Each
+/// comes with the text that it starts with.
+static KEYS: LazyLock<[(&str, Regex); 3]> = LazyLock::new(|| {
+    [
+        (
+            "PRIVATE KEY-----",
+            r"^PRIVATE KEY-----(?:\n|\\n)([A-Za-z0-9+/]{64})",
+        ),
+        ("AGE-SECRET-KEY-1", "^AGE-SECRET-KEY-1[A-Z0-9]+"),
+        ("secret", r#"^secret"?: "?([A-Za-z0-9+/]{43}=)"#),
+    ]
+    .map(|(start, pattern)| (start, Regex::new(pattern).unwrap()))
 });
 
 /// A private key in PEM that is encoded once more, as in a kubeconfig.
 static ENCODED_KEY: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new("LS0tLS1CRUdJTiB(QUklW|SU0Eg|FQyBQ)[A-Za-z0-9+/]+=*").unwrap());
+    LazyLock::new(|| Regex::new("^LS0tLS1CRUdJTiB(?:QUklW|SU0Eg|FQyBQ)[A-Za-z0-9+/]+=*").unwrap());
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Secret {
@@ -46,26 +56,30 @@ impl Secrets {
     /// Notes the keys in a file of a host.
     pub(super) fn note_keys(&mut self, host: &str, path: &Path, bytes: &[u8]) {
         visit_layers(bytes, &mut |layer| {
-            for found in KEY.captures_iter(layer) {
-                let text = found.iter().skip(1).flatten().next().unwrap().as_bytes();
-                let text = String::from_utf8(text.to_vec()).unwrap();
-                self.0.entry(text).or_insert_with(|| Secret::Key {
-                    host: host.to_owned(),
-                    path: path.to_owned(),
-                });
+            let texts = KEYS
+                .iter()
+                .flat_map(|(start, key)| matches_at(layer, start, key));
+            for text in texts {
+                self.0
+                    .entry(text.to_owned())
+                    .or_insert_with(|| Secret::Key {
+                        host: host.to_owned(),
+                        path: path.to_owned(),
+                    });
             }
         });
     }
 
     /// Returns a function that finds the secrets that are noted by now.
     pub(super) fn finder(&self) -> impl Fn(&[u8]) -> BTreeSet<Secret> + use<> {
-        let texts = Vec::from_iter(self.0.keys().map(|text| regex::escape(text)));
-        let (any, secrets) = (Regex::new(&texts.join("|")).unwrap(), self.0.clone());
+        let secrets = self.0.clone();
         move |bytes| {
             let mut found = BTreeSet::new();
             visit_layers(bytes, &mut |layer| {
-                let texts = any.find_iter(layer).map(|it| str::from_utf8(it.as_bytes()));
-                found.extend(texts.map(|text| secrets[text.unwrap()].clone()));
+                let present = secrets
+                    .iter()
+                    .filter(|(text, _)| memmem::find(layer, text.as_bytes()).is_some());
+                found.extend(present.map(|(_, secret)| secret.clone()));
             });
             found
         }
@@ -86,7 +100,7 @@ fn visit_layers(bytes: &[u8], visit: &mut dyn FnMut(&[u8])) {
             visit_layers(&contents, visit);
         }
     }
-    for key in ENCODED_KEY.find_iter(bytes) {
+    for key in matches_at(bytes, "LS0tLS1CRUdJTiB", &ENCODED_KEY) {
         visit(&filtered(&["base64", "-d"], key.as_bytes()));
     }
 }

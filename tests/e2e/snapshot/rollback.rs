@@ -116,13 +116,13 @@ async fn clients_write_and_a_host_dies_before_the_undo(fixture: &Fixture) {
     cluster.run_expecting(0, &["undo", "--yes"]);
     serve_old_data(fixture, &NAMES).await;
 
-    let key = regex::bytes::Regex::new(&regex::escape(&precious[19].key)).unwrap();
     for name in NAMES {
         let [kept] = &fixture.leftovers(name)[..] else {
             panic!("{name}: {:?}", fixture.leftovers(name))
         };
         assert!(kept.display().to_string().contains(".etcdha-undone-"));
         let log = kept.join("member/wal/0000000000000000-0000000000000000.wal");
-        assert!(key.is_match(&fs::read(log).unwrap()), "{name}");
+        let at = memchr::memmem::find(&fs::read(log).unwrap(), precious[19].key.as_bytes());
+        assert!(at.is_some(), "{name}");
     }
 }

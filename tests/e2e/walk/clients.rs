@@ -4,6 +4,7 @@
 //! go back to before it; a recovery said that it may be missing; or it was made to a restored
 //! cluster that was rolled back, and the rollback has kept its data.
 
+use crate::support::written_keys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
@@ -179,12 +180,9 @@ impl Clients {
 
 /// The writer's keys in the data that rollbacks have kept, found without etcdha's readers.
 fn undone_keys(hosts: &Hosts) -> BTreeSet<String> {
-    let key = regex::bytes::Regex::new("/testbed/writer/[0-9]{8}").unwrap();
     let mut keys = BTreeSet::new();
     for log in hosts.undone_logs() {
-        let bytes = fs::read(log).unwrap();
-        let found = key.find_iter(&bytes);
-        keys.extend(found.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()));
+        keys.extend(written_keys(&fs::read(log).unwrap()));
     }
     keys
 }

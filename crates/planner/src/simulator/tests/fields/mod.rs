@@ -3,8 +3,9 @@
 
 mod drift;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use etcdha_examples::fields::{Case, Expected, Kind, cases, fields_of_schema};
 use etcdha_examples::{POD, add_apiservers, empty_setup, inventory, setup_of, templates, view};
@@ -196,6 +197,20 @@ struct Cluster(ApplyFacts, Vec<MasterSettings>);
 impl Cluster {
     /// Returns the cluster that was set up from a file, after `apply` has done the rest.
     fn of(file: &Value) -> Result<Self, String> {
+        // Most cases start from the same file, and setting it up takes longer than their edits.
+        static KNOWN: Mutex<BTreeMap<String, Cluster>> = Mutex::new(BTreeMap::new());
+        if let Some(known) = KNOWN.lock().unwrap().get(&file.to_string()) {
+            return Ok(known.clone());
+        }
+        let cluster = Self::set_up(file)?;
+        KNOWN
+            .lock()
+            .unwrap()
+            .insert(file.to_string(), cluster.clone());
+        Ok(cluster)
+    }
+
+    fn set_up(file: &Value) -> Result<Self, String> {
         let spec = parse(file)?;
         let mut members = view(&Vec::from_iter(
             (1..).zip(&spec.members).map(|(id, _)| (id, true)),
