@@ -71,15 +71,14 @@ impl RemoteKey {
     /// Returns all placeholders in `text`.
     pub fn all_in(text: &[u8]) -> Vec<Self> {
         let mut found = Vec::new();
-        let scanned = replace_private_keys(text, &mut |label, block| {
+        let Ok(_) = replace_private_keys(text, &mut |label, block| {
             found.extend(
                 (label == Self::LABEL)
                     .then(|| Self::from_block(block))
                     .flatten(),
             );
-            Ok::<_, ()>(None)
+            Ok::<_, std::convert::Infallible>(None)
         });
-        debug_assert!(scanned.is_ok());
         found
     }
 

@@ -53,7 +53,7 @@ impl Table {
 
     /// Adds a row: a cell for each header, those of the wide columns last.
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
-        debug_assert_eq!(
+        assert_eq!(
             N,
             self.narrow.len() + self.wide.len(),
             "a cell for each header"

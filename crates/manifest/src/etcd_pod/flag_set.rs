@@ -80,7 +80,8 @@ impl FlagSet {
         flags.extend(path_flags(config));
         flags.extend(release_flags(config));
         // `discover` relies on these two functions to recognize what it may leave out of the cluster file.
-        debug_assert!(
+        #[cfg(test)]
+        assert!(
             flags
                 .iter()
                 .all(|(name, value)| is_derived_flag(name) || is_default_flag(name, value))

@@ -179,7 +179,7 @@ pub(super) fn stages(
             swap,
         });
     }
-    debug_assert!(
+    assert!(
         stages
             .iter()
             .all(|stage| stage.order.content == snapshot.summary.content)
