@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_host::Host;
+use etcdha_host::{Host, files};
 use etcdha_model::request::Query;
-use etcdha_model::{SSH_DESTINATION_FORMS, counted, is_ssh_destination};
+use etcdha_model::{ClusterSpec, SSH_DESTINATION_FORMS, counted, is_ssh_destination};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
-    Trial, add_other_members, add_workers, finish, read_despite_damage, try_cluster_file,
+    HostReading, Trial, add_other_members, add_workers, finish, read_despite_damage,
+    try_cluster_file,
 };
 use etcdha_workflow::ssh::complete_destinations;
 
@@ -18,7 +19,7 @@ use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::connect_hosts;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
-use crate::cli::init::{WriteOptions, host_error, overrides, paths_for, write};
+use crate::cli::init::{WriteOptions, host_error, overrides, paths_for, write, write_file};
 use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
@@ -36,7 +37,7 @@ use crate::cli::session::Session;
 ///
 /// Exit codes: 0 written, 2 too little is known, 3 hosts contradict each other, or the file exists,
 /// 5 written, but etcd runs and can't be reached with the file
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DiscoverArgs {
     /// Hosts to read by ssh, as ssh knows them, such as m1 or root@10.0.0.11
@@ -76,17 +77,42 @@ pub(super) fn destination(text: &str) -> Result<String, String> {
     }
 }
 
-pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Outcome {
-    let file = session
-        .config
-        .clone()
-        .unwrap_or_else(|| DEFAULT_PATHS[0].into());
+/// Writes the file for another command, and prints only what could not be read.
+pub(super) fn write_quietly(
+    hosts: &[String],
+    user: Option<&UserArg>,
+    file: &Path,
+    session: &Session,
+    output: &Output,
+) -> Outcome<()> {
+    let args = DiscoverArgs {
+        hosts: hosts.to_vec(),
+        user: user.cloned(),
+        ..DiscoverArgs::default()
+    };
+    let (spec, reading) = read(&args, file, session)?;
+    session.run.ensure_trusted_state()?;
+    files::ensure_dir(session.run.state(), 0o700)?;
+    let options = WriteOptions {
+        is_short: true,
+        force: true,
+        dry_run: false,
+    };
+    write_file(file.to_owned(), spec, Some(reading), options, output).map(drop)
+}
+
+/// Reads the cluster for a file at this path. The inner error is about the flags.
+fn read(
+    args: &DiscoverArgs,
+    file: &Path,
+    session: &Session,
+) -> Outcome<(Result<ClusterSpec, String>, HostReading)> {
     let hosts = match (args.hosts.as_slice(), args.root.as_slice()) {
         ([], []) => vec![Host::Local],
         ([], roots) => roots.iter().map(Host::at).collect(),
         (hosts, _) => connect_hosts(hosts, session)?,
     };
-    let (cluster, hosts) = paths_for(&file, &args.cluster, &hosts)?;
+    let (cluster, hosts) = paths_for(file, &args.cluster, &hosts)?;
     let reading = read_despite_damage(&hosts, &session.hosts(), &overrides(&cluster));
     let mut reading = reading.map_err(host_error)?;
     let credentials = args.user.as_ref().map(|user| user.0.clone());
@@ -94,7 +120,7 @@ pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Ou
         &mut reading,
         &session.hosts(),
         &overrides(&cluster),
-        credentials.clone(),
+        credentials,
     ))?;
     if cluster.nodes.pki.ca.pki_ca_key.is_some() {
         reading.forget_ca_notes();
@@ -110,6 +136,16 @@ pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Ou
         let found = Cluster::new(reading.spec.clone(), session.hosts());
         reading.notes.extend(block_on(add_workers(&found, spec))?);
     }
+    Ok((spec, reading))
+}
+
+pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Outcome {
+    let file = session
+        .config
+        .clone()
+        .unwrap_or_else(|| DEFAULT_PATHS[0].into());
+    let (spec, reading) = read(args, &file, session)?;
+    let credentials = args.user.as_ref().map(|user| user.0.clone());
     let written = spec.clone().ok().filter(|_| args.root.is_empty());
     let directory = file.parent().unwrap_or(Path::new("")).to_owned();
     let options = WriteOptions {

@@ -67,7 +67,7 @@ pub(super) struct InitArgs {
     cluster: ClusterArgs,
 }
 
-struct InitReport {
+pub(super) struct InitReport {
     file: PathBuf,
     written: bool,
     content: String,
@@ -301,7 +301,7 @@ pub(super) fn write(
 
 /// Validates a cluster, writes its file and prints notes and warnings. A new cluster, of which no
 /// `host` was read, also gets backups.
-fn write_file(
+pub(super) fn write_file(
     file: PathBuf,
     spec: Result<ClusterSpec, String>,
     host: Option<HostReading>,

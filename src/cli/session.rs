@@ -79,6 +79,19 @@ impl Session {
         )
     }
 
+    /// As [`Session::again`], for the same command with a cluster file that it has just written.
+    pub(super) fn with_cluster_file(&self, path: PathBuf) -> Self {
+        let flags = GlobalArgs {
+            config: Some(path),
+            ..self.flags.clone()
+        };
+        let invocation = Invocation {
+            request: self.run.request().clone(),
+            ..Invocation::default()
+        };
+        self.nested(flags, invocation, self.run.state().to_owned())
+    }
+
     /// A session that knows nothing of this one's hosts and receipts, for a command that repeats
     /// itself.
     pub(super) fn fresh(&self) -> Self {

@@ -1,26 +1,25 @@
 //! `etcdha status`.
 
 use clap::Args;
-use etcdha_inventory::{Access, Fact, Inventory, Part};
+use etcdha_inventory::{Access, Fact, Inventory};
 use etcdha_model::etcd::ClusterError;
 use etcdha_model::{ClusterSpec, counted};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::examine::declared_members::OtherMembers;
-use etcdha_planner::examine::diagnose::diagnose_outage;
-use etcdha_planner::examine::doctor::expired_kubeconfig;
+use etcdha_planner::examine::doctor::Examination;
 use etcdha_planner::examine::overview::Overview;
-use etcdha_planner::examine::schedules;
 use etcdha_planner::examine::status::{ClusterStatus, LiveMember, MemberRow};
-use etcdha_planner::findings::{Finding, FindingId, lines};
+use etcdha_planner::findings::{Danger, Finding, FindingId, lines};
 use etcdha_workflow::Cluster;
-use etcdha_workflow::collect::{Collection, Purpose, Sources, collect};
+use etcdha_workflow::collect::{Purpose, Sources, collect};
 use etcdha_workflow::run::Run;
 use serde::Serialize;
 
 use super::apiserver::{apiserver_tables, json_apiserver, json_lease};
-use super::args::{EtcdArgs, KubeconfigArgs};
 use super::change::{ways_out, with_ways_out};
+use super::cluster_source::{ThisHost, file_or_this_host};
+use super::doctor::ExamineArgs;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::member::{address, json_member};
@@ -32,9 +31,10 @@ use super::{cluster_source, etcd};
 
 /// Show the members and what is wrong
 ///
-/// With Kubernetes, it also says whether any one master may die. Depending on a single master counts
-/// as wrong only if there are several apiservers, and the cluster file has an endpoint that is not a
-/// master's address.
+/// This is the short view of what `doctor` finds: it makes the same checks, and leaves out most
+/// notices. With Kubernetes, it also says whether any one master may die. Depending on a single master
+/// counts as wrong only if there are several apiservers, and the cluster file has an endpoint that is
+/// not a master's address. With endpoints and no cluster file, only etcd's members are asked.
 ///
 /// Example:
 ///   $ etcdha status -o json | jq .healthy
@@ -44,9 +44,7 @@ use super::{cluster_source, etcd};
 #[command(verbatim_doc_comment)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
-    etcd: EtcdArgs,
-    #[command(flatten)]
-    kubernetes: KubeconfigArgs,
+    examine: ExamineArgs,
 }
 
 impl Report for Overview {
@@ -96,8 +94,15 @@ impl Report for Overview {
         if !self.cluster.problems.is_empty() {
             page.blank();
         }
-        for problem in &self.cluster.problems {
-            page.remark(&Style::Warn.paint("warning:"), &problem.to_string());
+        let weaknesses = Vec::from_iter(self.control_plane.iter().flat_map(|it| &it.weaknesses));
+        let is_shown =
+            |problem: &Finding| weaknesses.iter().any(|it| it.message == problem.message);
+        for problem in self.cluster.problems.iter().filter(|it| !is_shown(it)) {
+            let label = match problem.danger {
+                Danger::Critical => Style::Bad.paint("critical:"),
+                Danger::Warning | Danger::Notice => Style::Warn.paint("warning:"),
+            };
+            page.remark(&label, &problem.to_string());
         }
         if !self.cluster.notes.is_empty() {
             page.blank();
@@ -205,7 +210,15 @@ fn cells(row: &MemberRow) -> [String; 13] {
 }
 
 pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster_source::load_optional(session)?;
+    let spec = match cluster_source::load_optional_offline(session)? {
+        None if !etcd::names_endpoints(&args.examine.etcd)
+            && args.examine.etcd.cacert.is_none() =>
+        {
+            file_or_this_host(session, ThisHost::AnyMember).ok()
+        }
+        spec => spec,
+    };
+    let spec = spec.map(|spec| cluster_source::connect(spec, session));
     // An unfinished restore is a likely reason why no member answers.
     report(args, spec.as_ref(), session, output).map_err(|error| match session.run.unfinished() {
         Some(running) if running.is_running => error.detail(running.to_string()),
@@ -234,38 +247,21 @@ fn report(
     session: &Session,
     output: &Output,
 ) -> Outcome {
-    let inspected = spec.map(Cluster::for_inspection);
-    let spec = inspected.as_ref();
-    let access = etcd::access_or_this_host(&args.etcd, spec)?;
-    let mut parts = Overview::needs();
-    parts.push(Part::Schedules);
-    // --endpoints may name other members than the file's.
-    if args.etcd.endpoints.is_empty() {
-        parts.push(Part::Diagnoses);
-    }
-    let sources = Sources {
-        run: Some(&session.run),
-        kubeconfig: args.kubernetes.kubeconfig.as_deref(),
-        ..Sources::new(Purpose::Report, spec, &access)
+    let mut report = match spec {
+        Some(spec) => examine(args, spec, session)?,
+        None => ask_members(args, session)?,
     };
-    let Collection {
-        inventory,
-        etcd_error,
-    } = block_on(async { collect(sources, &parts) })?;
-    if let Some(error) = etcd_error {
-        return Err(no_answer(&error, &inventory));
+    // The examination has the same finding, without the ways out that only this run knows.
+    if let Some(run) = unfinished_note(&session.run) {
+        let status = &mut report.cluster;
+        status.notes.retain(|it| it.id != run.id);
+        match status.problems.iter_mut().find(|it| it.id == run.id) {
+            Some(same) => *same = run,
+            None if run.danger == Danger::Notice || spec.is_none() => status.notes.insert(0, run),
+            // The operator has accepted it.
+            None => {}
+        }
     }
-    let mut report = Overview::of(&inventory).ok_or_else(etcd::not_asked)?;
-    report.cluster.notes.extend(expired_kubeconfig(&inventory));
-    report.cluster.problems.extend(report.kubernetes_problems());
-    report.cluster.notes.extend(report.kubernetes_notes());
-    report
-        .cluster
-        .notes
-        .splice(0..0, unfinished_note(&session.run));
-    let schedules = schedules::Findings::of(&inventory);
-    report.cluster.problems.extend(schedules.problems);
-    report.cluster.notes.extend(schedules.notes);
     let is_healthy = report.cluster.problems.is_empty();
     output.emit(&report)?;
     Ok(if is_healthy {
@@ -275,18 +271,46 @@ fn report(
     })
 }
 
-/// Adds what the hosts show to the error that no member answers.
-fn no_answer(error: &ClusterError, inventory: &Inventory) -> CliError {
-    let shown = etcd::unanswered(error);
-    if !matches!(error, ClusterError::NoEndpointAnswers { .. }) {
-        return shown;
+fn examine(args: &StatusArgs, spec: &Cluster, session: &Session) -> Outcome<Overview> {
+    let collected = args.examine.collect_of(spec, session, false)?;
+    let found = args.examine.examine(&collected.inventory)?;
+    if found.overview.is_some() {
+        return found.into_short_view().ok_or_else(etcd::not_asked);
     }
-    let found = diagnose_outage(inventory);
+    // If etcd was not even asked, this says why.
+    etcd::access(&args.examine.etcd, Some(&spec.for_inspection()))?;
+    let error = collected.etcd_error.ok_or_else(etcd::not_asked)?;
+    // Endpoints may name other members than the file's.
+    let is_explained = matches!(error, ClusterError::NoEndpointAnswers { .. })
+        && args.examine.etcd.endpoints.is_empty();
+    let shown = etcd::unanswered(&error);
+    Err(if is_explained {
+        with_causes(shown, &found, &collected.inventory)
+    } else {
+        shown
+    })
+}
+
+/// Without a cluster file, no host is known.
+fn ask_members(args: &StatusArgs, session: &Session) -> Outcome<Overview> {
+    let access = etcd::access(&args.examine.etcd, None)?;
+    let sources = Sources {
+        run: Some(&session.run),
+        ..Sources::new(Purpose::Report, None, &access)
+    };
+    let collected = block_on(async { collect(sources, &ClusterStatus::NEEDS).with_etcd() })?;
+    let inventory = collected.map_err(|error| etcd::unanswered(&error))?;
+    Overview::of(&inventory).ok_or_else(etcd::not_asked)
+}
+
+/// Adds what the hosts show to the error that no member answers.
+fn with_causes(shown: CliError, examination: &Examination, inventory: &Inventory) -> CliError {
+    let found = examination.causes_of_outage();
     let shown = found
         .iter()
-        .map(ToString::to_string)
+        .map(|it| it.message.clone())
         .fold(shown, CliError::detail);
-    let mut fixes = Vec::from_iter(found.into_iter().filter_map(|it| it.fix));
+    let mut fixes = Vec::from_iter(found.into_iter().filter_map(|it| it.fix.as_ref()));
     fixes.dedup();
     if fixes.is_empty() {
         return shown;

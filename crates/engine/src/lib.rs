@@ -32,5 +32,5 @@ pub use operations::{
 pub use poll::Poll;
 pub use receipt_file::{ReceiptError, load_receipt, load_trusted_receipt, store_receipt};
 pub use remote_keys::{generate as generate_key, parse_key};
-pub use remote_steps::{AgentState, client_writes, data_damage, v2_keys};
+pub use remote_steps::{AgentState, client_writes, data_damage, stored_kubernetes, v2_keys};
 pub use verify_rollback::NotServing;

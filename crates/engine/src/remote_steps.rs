@@ -12,8 +12,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use etcdha_formats::snapshot::StoredKubernetes;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{ClientWrites, Node, find_damage, read_client_writes, read_v2_keys};
+use etcdha_host::node::{
+    ClientWrites, Node, find_damage, read_client_writes, read_stored_kubernetes, read_v2_keys,
+};
 use etcdha_host::remote::{
     Job, JobResult, Payload, RemoteFileError, RemoteHost, RpcError, decode, encode,
 };
@@ -59,6 +62,7 @@ enum Task {
     ClientWrites(PathBuf),
     V2Keys(PathBuf, PathBuf),
     Damage(PathBuf, PathBuf),
+    StoredKubernetes(PathBuf),
 }
 
 /// A step's error on the agent, in serializable form.
@@ -278,6 +282,21 @@ pub fn data_damage(node: &Node, database: &Path, log: &Path) -> Result<Option<St
     )
 }
 
+/// Reads Kubernetes' Nodes and the kubelets' configuration from a member's database, on its host.
+///
+/// # Errors
+/// The file can't be read.
+pub fn stored_kubernetes(
+    node: &Node,
+    database: &Path,
+) -> Result<Option<StoredKubernetes>, StepError> {
+    let database = node.path(database);
+    match database.remote() {
+        Some((host, path)) => read_on_host(host, node, Task::StoredKubernetes(path.to_owned())),
+        None => Ok(read_stored_kubernetes(database.local()?)?),
+    }
+}
+
 /// Runs a task that only reads, and so needs no directory for backups.
 fn read_on_host<T: DeserializeOwned>(
     host: &RemoteHost,
@@ -417,6 +436,7 @@ impl AgentState {
             Task::ClientWrites(log) => Ok(encode(&read_client_writes(&log)?)),
             Task::V2Keys(snap_dir, log) => Ok(encode(&read_v2_keys(&snap_dir, &log)?)),
             Task::Damage(database, log) => Ok(encode(&find_damage(&database, &log)?)),
+            Task::StoredKubernetes(database) => Ok(encode(&read_stored_kubernetes(&database)?)),
             Task::IsUnfinishedLog(data, wal) => {
                 Ok(encode(&restore_data_dir::is_unfinished_log(&data, &wal)?))
             }

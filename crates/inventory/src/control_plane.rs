@@ -7,6 +7,8 @@ use etcdha_model::kubernetes::{ClusterDns, ComponentHealth, ListedNode, ProbeRes
 use etcdha_model::{Endpoint, Host, NodeName};
 use serde::{Deserialize, Serialize};
 
+use crate::trials::Trials;
+
 /// A component that works on one master at a time.
 #[derive(Clone, Copy, Debug)]
 pub struct Component {
@@ -68,6 +70,12 @@ pub struct ControlPlaneFacts {
     pub returned_masters: Vec<NodeName>,
     /// What the probes through the API have shown; `None` if it could not be read.
     pub behaviour: Option<Behaviour>,
+    /// They are made only for an examination, and only while an apiserver is ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trials: Option<Trials>,
+    /// The apiservers that somebody has drained in a front end, each with that front end's node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub drained: Vec<(String, NodeName)>,
     /// What could not be read, one line each.
     pub unchecked: Vec<String>,
 }

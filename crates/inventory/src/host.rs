@@ -194,6 +194,9 @@ pub struct Trouble {
     pub is_stopped: bool,
     /// The message with which it last exited.
     pub failure: Option<String>,
+    /// Why the kubelet does not start its pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kubelet_logged: Option<String>,
     /// What is wrong with its database or its log. These are only read while no etcd runs.
     #[serde(default)]
     pub damage: Option<String>,

@@ -89,6 +89,9 @@ pub struct EtcdDetails {
     /// Whether the data of Kubernetes has anything that `kubeadm init` has put there.
     #[serde(skip_serializing_if = "Fact::is_not_collected")]
     pub has_kubeadm_objects: Fact<bool>,
+    /// The members that serve, in groups that have the same data. A sound cluster has one group.
+    #[serde(skip_serializing_if = "Fact::is_not_collected")]
+    pub data_groups: Fact<Vec<Vec<MemberId>>>,
     /// True if etcdha has logged in with a password, as other clients then do.
     pub uses_password: bool,
     #[serde(skip)]

@@ -55,6 +55,7 @@ mod runs;
 mod saved;
 pub mod supervisor;
 pub mod tls_files;
+pub mod trials;
 pub mod wiping;
 
 pub use apiserver::{ApiserverPod, ApiserverRow, EtcdServers, HeldLease, LeaseRow};

@@ -14,6 +14,8 @@ pub enum Part {
     /// Which of the members' ports speak TLS. It needs `Setups`.
     PortSecurity,
     V2Keys,
+    /// Whether the members that serve have the same data.
+    SameData,
     /// The settings in each member's files, and its process.
     Setups,
     /// The text of each member's manifest or unit.

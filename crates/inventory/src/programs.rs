@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use etcdha_model::Endpoint;
 use etcdha_model::kubernetes::ComponentHealth;
+use etcdha_steps::WriteFile;
 use serde::{Deserialize, Serialize};
 
 use crate::needed_files::NeededFile;
@@ -14,6 +15,8 @@ pub const KUBECTL: &str = "kubectl";
 pub const FRONT_END: &str = etcdha_manifest::frontend_job::NAME;
 /// This stands for both the scheduled job and the follower.
 pub const BACKUP_JOB: &str = "etcdha-snapshot";
+
+pub const CONTAINERD_DATABASE: &str = "/var/lib/containerd/io.containerd.metadata.v1.bolt/meta.db";
 
 /// What one host shows when its programs are tried.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -36,6 +39,26 @@ pub struct NodeHealth {
     pub requests: Vec<ApiRequest>,
     /// The free space where its kubelet writes.
     pub free_bytes: Option<u64>,
+    /// What can take the place of its files that are lost or don't work.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub substitutes: Vec<Substitute>,
+    /// The key of each of kubeadm's CAs, the cluster's main one first, and whether this master has it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ca_keys: Vec<(PathBuf, bool)>,
+}
+
+/// New contents for a file, made from what kubeadm has kept.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Substitute {
+    pub path: PathBuf,
+    /// Where they come from, for a sentence.
+    pub source: String,
+    /// The flags that they add to a manifest which is otherwise as it was.
+    pub flags: Vec<String>,
+    /// A manifest may have secrets, so this is never saved.
+    #[serde(skip)]
+    pub write: Option<WriteFile>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,12 +7,15 @@ use etcdha_host::HostPath;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
 use etcdha_pki::check::{Finding, Location, Rule, Severity, WARN_DAYS};
+use etcdha_planner::examine::doctor::findings_about_retired_cas;
+use etcdha_planner::findings::{Danger, Finding as ClusterFinding};
 use etcdha_workflow::certs::check::{
     CheckError, CheckOptions, CheckReport, CheckedTree, check_cluster, check_directory,
     check_member,
 };
 use etcdha_workflow::certs::check_running;
 use etcdha_workflow::certs::inventory::read_certificate_files;
+use etcdha_workflow::collect::collect_retired_cas;
 use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -78,7 +81,8 @@ pub(super) struct CheckArgs {
     errors_only: bool,
 }
 
-struct CheckDocument(CheckReport);
+/// The rules' findings, and those of `doctor` about certificates that a rotation has left.
+struct CheckDocument(CheckReport, Vec<ClusterFinding>);
 
 impl Report for CheckDocument {
     const KIND: &'static str = "CertificateCheck";
@@ -86,13 +90,18 @@ impl Report for CheckDocument {
     fn document(&self) -> impl Serialize {
         let report = &self.0;
         v1::CertificateCheck {
-            healthy: report.findings.is_empty(),
-            errors: report.count(Severity::Error),
+            healthy: report.findings.is_empty() && self.1.is_empty(),
+            errors: report.count(Severity::Error) + self.1.len(),
             warnings: report.count(Severity::Warning),
             trees: report.trees.iter().map(tree).collect(),
             not_checked: report.not_checked.iter().map(ToString::to_string).collect(),
             not_compared: report.not_compared.clone(),
-            findings: report.findings.iter().map(finding).collect(),
+            findings: report
+                .findings
+                .iter()
+                .map(finding)
+                .chain(self.1.iter().map(of_rotation))
+                .collect(),
         }
     }
 
@@ -100,7 +109,12 @@ impl Report for CheckDocument {
         for found in &self.0.findings {
             page.finding(found, Some(&place(&found.location)), None);
         }
-        page.line(summary(&self.0));
+        for found in &self.1 {
+            page.remark(&Style::Bad.paint("error:"), &found.to_string());
+        }
+        if self.1.is_empty() || !self.0.findings.is_empty() {
+            page.line(summary(&self.0));
+        }
         if !self.0.not_compared.is_empty() {
             let servers = self.0.not_compared.join(", ");
             page.line(format!(
@@ -138,6 +152,19 @@ fn finding(found: &Finding) -> v1::CertificateFinding {
         line: found.location.line,
         message: found.message.clone(),
         fix: found.fix.clone(),
+    }
+}
+
+fn of_rotation(found: &ClusterFinding) -> v1::CertificateFinding {
+    v1::CertificateFinding {
+        rule: found.id.as_str(),
+        name: found.id.as_str(),
+        severity: Severity::Error.as_str(),
+        node: found.node.clone(),
+        path: String::new(),
+        line: None,
+        message: found.message.clone(),
+        fix: found.advice().unwrap_or_default(),
     }
 }
 
@@ -190,7 +217,7 @@ pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outco
         warn_days: args.warn_days,
         now: Timestamp::now(),
     };
-    let mut report = check(args, session, &options)?;
+    let CheckDocument(mut report, of_rotation) = check(args, session, &options)?;
     if args.errors_only {
         report
             .findings
@@ -199,8 +226,9 @@ pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outco
     let is_urgent = report
         .findings
         .iter()
-        .any(|found| is_urgent(found, args.strict));
-    output.emit(&CheckDocument(report))?;
+        .any(|found| is_urgent(found, args.strict))
+        || !of_rotation.is_empty();
+    output.emit(&CheckDocument(report, of_rotation))?;
     Ok(if is_urgent {
         ExitCode::Problems
     } else {
@@ -228,7 +256,7 @@ fn check(
     args: &CheckArgs,
     session: &Session,
     options: &CheckOptions,
-) -> Result<CheckReport, CliError> {
+) -> Result<CheckDocument, CliError> {
     let Some(dir) = &args.dir else {
         let cluster = load_or_read_host(session, ThisHost::AnyMember).map_err(|error| {
             error.fix(format!("or name a directory: {}", Query::CheckDirectory))
@@ -245,8 +273,26 @@ fn check(
             only,
             options,
         ))?;
-        return Ok(report);
+        let retired = block_on(collect_retired_cas(&cluster, &inventory))?;
+        let mut of_rotation = findings_about_retired_cas(&retired);
+        of_rotation.retain(|it| {
+            it.danger != Danger::Notice
+                && only.is_none_or(|node| it.node.as_deref() == Some(node.as_str()))
+        });
+        return Ok(CheckDocument(report, of_rotation));
     };
+    Ok(CheckDocument(
+        check_one_directory(dir, args, session, options)?,
+        Vec::new(),
+    ))
+}
+
+fn check_one_directory(
+    dir: &Path,
+    args: &CheckArgs,
+    session: &Session,
+    options: &CheckOptions,
+) -> Result<CheckReport, CliError> {
     let cluster = args
         .node
         .as_ref()

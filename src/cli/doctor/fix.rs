@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use etcdha_inventory::Inventory;
-use etcdha_planner::examine::doctor::{Examination, Repair};
-use etcdha_planner::findings::FindingId;
+use etcdha_model::request::Backup;
+use etcdha_model::{ClusterSpec, SnapshotLocation, shell_word};
+use etcdha_planner::examine::doctor::{Attempt, Examination, Repair};
 use etcdha_planner::request::WorkflowRequest;
 use etcdha_planner::{Command, Request};
+use etcdha_steps::Options;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::applied;
 
@@ -27,9 +29,6 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Style, sanitize};
 use crate::cli::session::Session;
 use crate::cli::snapshot::store_args::read_location_parser;
-use etcdha_model::request::Backup;
-use etcdha_model::{ClusterSpec, SnapshotLocation, shell_word};
-use etcdha_steps::Options;
 
 /// The pause between two examinations of a cluster that is coming up.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -100,16 +99,8 @@ impl FixArgs {
     }
 }
 
-/// What identifies a repair, so that it is tried only once.
-type Attempt = (FindingId, Option<String>, Vec<Command>);
-
-fn attempt_of(repair: &Repair<'_>) -> Attempt {
-    (
-        repair.cause.id,
-        repair.cause.node.clone(),
-        repair.commands.clone(),
-    )
-}
+/// The last inventory, and the repairs that have run to their end before it.
+pub(super) type Repaired = (Inventory, Vec<Attempt>);
 
 /// Repairs towards the cluster file that was last applied. Returns the last inventory, which has the
 /// operator's own file.
@@ -118,7 +109,7 @@ pub(super) fn run(
     inventory: Inventory,
     session: &Session,
     output: &Output,
-) -> Outcome<Inventory> {
+) -> Outcome<Repaired> {
     let options = session.run.request().options.clone().unwrap_or_default();
     let shared = |spec: Option<&ClusterSpec>| args.fix.shared(&args.examine, options.clone(), spec);
     let Some(declared) = &inventory.declared else {
@@ -141,14 +132,14 @@ pub(super) fn run(
         return repair(args, &shared, inventory, &repairs, output);
     }
     tracing::info!("the cluster file has changes that were not applied; repairs leave them out");
-    repair(
+    let (_, followed) = repair(
         args,
         &shared,
         args.examine.collect(&repairs, false)?,
         &repairs,
         output,
     )?;
-    args.examine.collect(&session.again(), false)
+    Ok((args.examine.collect(&session.again(), false)?, followed))
 }
 
 /// Repairs until nothing urgent is left or nothing improves, and returns the last inventory.
@@ -158,26 +149,29 @@ fn repair(
     mut inventory: Inventory,
     session: &Session,
     output: &Output,
-) -> Outcome<Inventory> {
+) -> Outcome<Repaired> {
     let has_backup = shared.backup.is_some();
-    let mut tried: Vec<Attempt> = Vec::new();
+    let (mut tried, mut followed) = (Vec::new(), Vec::new());
     let mut last_change: Option<Instant> = None;
+    let mut wants_second_look = false;
     let start = Instant::now();
     loop {
         let found = args.examine.examine(&inventory)?;
         let mut repairs = found.repairs(&inventory, has_backup).into_iter();
         let is_recent = last_change.is_some_and(|at| at.elapsed() < PASSING);
         let next = repairs
-            .find(|it| !(tried.contains(&attempt_of(it)) || (is_recent && it.may_be_passing())));
+            .find(|it| !(tried.contains(&it.attempt()) || (is_recent && it.may_be_passing())));
         match next {
             Some(repair) => {
                 tracing::info!(finding = %repair.cause.id, node = repair.cause.node, "this is the most urgent cause that needs no person");
-                tried.push(attempt_of(&repair));
+                tried.push(repair.attempt());
+                wants_second_look = true;
                 let has_changed = carry_out(shared, &repair, session, output)?;
                 if args.fix.dry_run {
-                    return Ok(inventory);
+                    return Ok((inventory, followed));
                 }
                 if has_changed {
+                    followed.push(repair.attempt());
                     last_change = Some(Instant::now());
                 }
             }
@@ -189,9 +183,13 @@ fn repair(
             None if found.may_be_explained_soon() && start.elapsed() < PASSING => {
                 std::thread::sleep(INTERVAL);
             }
+            // A program that exits at each start looks different from one moment to the next.
+            None if !found.is_healthy() && std::mem::take(&mut wants_second_look) => {
+                std::thread::sleep(INTERVAL);
+            }
             None => {
                 report_rest(&found, &inventory, &tried, output);
-                return Ok(inventory);
+                return Ok((inventory, followed));
             }
         }
         if etcdha_host::interrupt::is_requested() {

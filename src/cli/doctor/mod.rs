@@ -13,10 +13,12 @@ use clap::{Args, FromArgMatches};
 use etcdha_host::files;
 use etcdha_inventory::drift::Drift;
 use etcdha_inventory::{Fact, Inventory, JobRun};
-use etcdha_model::request::{Query, WorkflowRequest};
+use etcdha_model::request::{Query, SetupRequest, WorkflowRequest};
+use etcdha_model::shell_word;
 use etcdha_planner::examine::doctor::{Examination, html};
 use etcdha_planner::findings::{Danger, Finding, FindingId, Nature, grouped};
-use etcdha_workflow::collect::{Purpose, Sources, collect};
+use etcdha_workflow::Cluster;
+use etcdha_workflow::collect::{Collection, Purpose, Sources, collect};
 use etcdha_workflow::hosts::etcd_access::cluster_access;
 use serde::Serialize;
 
@@ -24,20 +26,20 @@ use self::fix::FixArgs;
 use super::args::{EtcdArgs, KubeconfigArgs};
 use super::cluster_source::{self, ThisHost, file_or_this_host};
 use super::error::{CliError, Outcome};
-use super::etcd;
 use super::exit_code::ExitCode;
 use super::member::json_member;
 use super::output::json::v1;
 use super::output::{Output, Page, Report, Style};
 use super::runtime::block_on;
 use super::session::Session;
+use super::{discover, etcd};
 
 /// Find out what is wrong with a cluster, and repair it with --fix
 ///
-/// Reads the files that each program needs, asks systemd, and has each node send a request to the
-/// API. It also covers what `status`, `certs check`, `node check` and `lint` do, and quotas, known
-/// faults of the release, backups, drills and what earlier runs have left. The lowest broken part
-/// comes first. It also works while no member answers. If all do, it says what `apply` would change.
+/// Tries what the cluster's users depend on, reads the files that each program needs, and asks
+/// systemd. It also covers what `certs check`, `node check` and `lint` do, and quotas, known faults of
+/// the release, backups, drills and what earlier runs have left. The lowest broken part comes first.
+/// It also works while no member answers. If all do, it says what `apply` would change.
 ///
 /// With --fix it runs the advised command for the first cause, looks again, and goes on. It never
 /// discards writes, removes a host that is merely unreachable, or changes a release. It repairs
@@ -45,6 +47,7 @@ use super::session::Session;
 ///
 /// Examples:
 ///   $ etcdha doctor
+///   $ etcdha doctor root@10.0.0.11
 ///   $ etcdha doctor --fix
 ///   $ etcdha doctor --ignore no-drill
 ///   $ etcdha doctor --html report.html
@@ -55,6 +58,10 @@ use super::session::Session;
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DoctorArgs {
+    /// Hosts from which to read the cluster by ssh, as `discover` does, instead of a cluster file
+    #[arg(value_name = "HOST", conflicts_with = "from", value_parser = discover::destination)]
+    hosts: Vec<String>,
+
     /// Also write the result as one self-contained page
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -83,12 +90,13 @@ pub(super) struct ExamineArgs {
     )]
     drill_metrics: PathBuf,
 
-    /// Accept the findings with this id, which is shown after each finding
+    /// Accept the findings with this id, which `doctor` shows after each finding
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     ignore: Vec<FindingId>,
 
     #[command(flatten)]
-    etcd: EtcdArgs,
+    pub(super) etcd: EtcdArgs,
+
     #[command(flatten)]
     kubernetes: KubeconfigArgs,
 }
@@ -100,7 +108,17 @@ impl ExamineArgs {
         slow_probes: bool,
     ) -> Result<Inventory, CliError> {
         let spec = file_or_this_host(session, ThisHost::AnyMember)?;
-        let spec = cluster_source::connect(spec, session).for_inspection();
+        let spec = cluster_source::connect(spec, session);
+        Ok(self.collect_of(&spec, session, slow_probes)?.inventory)
+    }
+
+    pub(super) fn collect_of(
+        &self,
+        spec: &Cluster,
+        session: &Session,
+        slow_probes: bool,
+    ) -> Result<Collection, CliError> {
+        let spec = spec.for_inspection();
         let request = etcd::request(&self.etcd, Some(&spec))?;
         let timeout = request.timeout;
         // Missing certificates are a finding, and keep nothing else from being checked.
@@ -117,7 +135,7 @@ impl ExamineArgs {
             slow_probes,
             ..Sources::without_etcd(Purpose::Report, Some(&spec), timeout)
         };
-        block_on(async { collect(sources, &Examination::needs()).inventory })
+        block_on(async { collect(sources, &Examination::needs()) })
     }
 
     pub(super) fn examine(&self, inventory: &Inventory) -> Result<Examination, CliError> {
@@ -245,28 +263,54 @@ fn json_runs(runs: &BTreeMap<String, JobRun>) -> Vec<v1::BackupRun<'_>> {
 }
 
 pub(super) fn run(args: &DoctorArgs, session: &Session, output: &Output) -> Outcome {
+    if args.hosts.is_empty() {
+        return examine(args, session, output);
+    }
+    // The repairs are ordinary commands, which read a cluster file, and `resume` may need it later.
+    let file = session.run.state().join("discovered.yaml");
+    discover::write_quietly(
+        &args.hosts,
+        args.examine.etcd.user.as_ref(),
+        &file,
+        session,
+        output,
+    )?;
+    let code = examine(args, &session.with_cluster_file(file), output)?;
+    if code != ExitCode::Done && !output.format.is_machine() {
+        output.note(format!(
+            "\nThe other commands need a cluster file: {}",
+            SetupRequest::Discover
+        ));
+    }
+    Ok(code)
+}
+
+fn examine(args: &DoctorArgs, session: &Session, output: &Output) -> Outcome {
     let inventory = match &args.from {
         Some(path) => load(path)?,
         None => args.examine.collect(session, true)?,
     };
-    let mut inventory = if args.fix.is_asked_for() {
+    let (mut inventory, followed) = if args.fix.is_asked_for() {
         fix::run(args, inventory, session, output)?
     } else {
-        inventory
+        (inventory, Vec::new())
     };
     // No repair depends on this, so it is planned only once, for the report.
-    if args.from.is_none() {
+    // A file that was just read from the hosts has nothing to be compared with.
+    if args.from.is_none() && args.hosts.is_empty() {
         drift::add(&mut inventory, &args.examine.etcd, session)?;
     }
-    let found = args.examine.examine(&inventory)?;
+    let mut found = args.examine.examine(&inventory)?;
+    found.withdraw_advice(&followed);
     output.emit(&found)?;
     if !args.fix.is_asked_for()
         && args.from.is_none()
         && !output.format.is_machine()
         && !found.repairs(&inventory, false).is_empty()
     {
+        let hosts = String::from_iter(args.hosts.iter().map(|it| format!(" {}", shell_word(it))));
         output.note(format!(
-            "\nTo repair what needs no person: {}",
+            "\nTo repair what needs no person: {}{hosts}",
             WorkflowRequest::RepairAll
         ));
     }
@@ -301,7 +345,10 @@ pub(super) fn with_diagnosis(error: CliError, session: &Session) -> CliError {
     match cause.map(|group| group.cause) {
         Some(cause) => {
             let error = error.detail(format!("doctor finds: {}", cause.message));
-            cause.advice().into_iter().fold(error, CliError::first_fix)
+            // The command that has just failed is no advice.
+            let failed = format!("etcdha {}", session.run.request().command);
+            let advice = cause.advice().filter(|it| !it.starts_with(&failed));
+            advice.into_iter().fold(error, CliError::first_fix)
         }
         None => error.detail(format!("doctor finds no cause on {host}")),
     }

@@ -16,8 +16,7 @@ use crate::takeover::layouts::Layout;
 /// The name under which the nodes of a single master reach its operator's haproxy.
 pub(super) const BALANCED_NAME: &str = "api.test";
 
-/// The disk of a busy test machine really is slow.
-pub(super) const DOCTOR: [&str; 3] = ["doctor", "--ignore", "N010"];
+pub(super) const DOCTOR: [&str; 1] = ["doctor"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {

@@ -14,6 +14,7 @@ mod interruptions;
 mod network;
 mod procedures;
 mod programs;
+mod results;
 mod trial;
 
 use std::path::Path;
@@ -33,6 +34,7 @@ fn cases_of(cluster: &Cluster, names: &[&str]) -> Vec<Case> {
         cases.extend(network::cases(cluster, name));
         cases.extend(hosts::cases(cluster, name));
         cases.extend(procedures::cases(cluster, name));
+        cases.extend(results::cases(cluster, name));
     }
     cases
 }
@@ -178,6 +180,19 @@ fn faults_of_a_single_master_and_its_worker_are_repaired() {
 }
 
 #[test]
+fn faults_that_only_trying_shows_are_named_or_repaired() {
+    let chosen = [
+        "m1: cluster-info has another CA",
+        "m1: an aggregated API has lost its server",
+        "m1: a webhook for pods refuses connections",
+        "w1: packets to the Service kubernetes are dropped",
+        "w1: packets to port 10250 are dropped",
+        "m1: a webhook for all resources is silent",
+    ];
+    repair(Shape::OneMaster, &chosen);
+}
+
+#[test]
 fn faults_of_three_masters_are_repaired() {
     let chosen = [
         "m1: /etc/kubernetes/pki/etcd/ca.crt is another cluster's",
@@ -206,6 +221,7 @@ fn faults_of_a_plain_etcd_are_repaired() {
         "e2: /etc/etcd/tls/e2.crt has expired.",
         "e3: /var/lib/etcd/e3.etcd/member/wal is deleted",
         "e1: etcd is stopped",
+        "e2: its member has another value for a key",
         "e2: the disk is full",
         "e3: the host has an earlier copy of its data",
         "e1: etcdctl member add has stopped after its first step",

@@ -64,6 +64,6 @@ fn closed(name: &str, port: &str) -> Case {
         .for_a_person()
         .undone_by(format!("iptables -D {rule}"));
     // The only master reaches its own kubelet all the same.
-    case.may_be_harmless = port == "10250";
+    case.may_be_harmless = port == "10250" && name.starts_with('m');
     case
 }

@@ -95,6 +95,21 @@ fn is_named_first(cluster: &Cluster, cases: &[&Case]) -> Result<()> {
         output.status,
         output.stderr
     );
+    status_agrees(cluster, true)
+}
+
+/// Checks that `status` has the verdict of `doctor`. It exits with 1 if no member answers.
+fn status_agrees(cluster: &Cluster, is_broken: bool) -> Result<()> {
+    let output = cluster.etcdha(&["status"]);
+    let is_outage = output.status.code() == Some(1)
+        && output.stderr.contains("no member of the cluster answers");
+    ensure!(
+        output.status.code() == Some(if is_broken { 5 } else { 0 }) || (is_broken && is_outage),
+        "status has {}: {}{}",
+        output.status,
+        output.stdout,
+        output.stderr
+    );
     Ok(())
 }
 
@@ -314,6 +329,9 @@ fn fix(cluster: &Cluster, cases: &[&Case], start: Instant) -> Result<Verdict> {
         );
         cluster.hosts.works_within(NOTICE_TIME)?;
         ensure_masters_are_tainted(cluster)?;
+        wait::until("status to agree", NOTICE_TIME, || {
+            status_agrees(cluster, false)
+        })?;
         return Ok(Verdict::Repaired);
     }
     ensure!(

@@ -13,8 +13,7 @@ use crate::takeover::fixture::{assert_has, etcdha, shell};
 
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
 
-/// The disk of a busy test machine really is slow.
-const DOCTOR: [&str; 3] = ["doctor", "--ignore", "N010"];
+const DOCTOR: [&str; 1] = ["doctor"];
 
 /// Waits until the first finding of `doctor` is critical and has this id. Returns that finding with
 /// its effects, in one line.
@@ -115,14 +114,14 @@ fn an_expired_kubeconfig_is_not_blamed_on_the_apiserver(masters: &Masters) {
         &format!("mkdir -p /root/.kube; {issue} >/root/.kube/config; sleep 2"),
     );
     for flag in ["", "--kubeconfig /root/.kube/config"] {
-        let line = format!("cd /root; HOME=/root etcdha doctor --ignore N010 {flag}; echo exit $?");
+        let line = format!("cd /root; HOME=/root etcdha doctor {flag}; echo exit $?");
         let said = m1.check(&["sh", "-c", &line]).unwrap().stdout;
         assert_has(&said, "Cluster kubernetes: 1 warning");
         assert_has(&said, "[own-kubeconfig-expires]");
         assert_has(&said, "exit 5");
     }
     shell(m1, "cp /etc/kubernetes/admin.conf /root/.kube/config");
-    shell(m1, "cd /root; HOME=/root etcdha doctor --ignore N010");
+    shell(m1, "cd /root; HOME=/root etcdha doctor");
 }
 
 fn an_expired_serving_certificate_is_replaced_as_advised(masters: &Masters) {
@@ -213,7 +212,7 @@ fn an_address_that_the_certificate_lacks_is_used_as_advised(masters: &Masters) {
         let kubectl = "kubectl --kubeconfig /root/remote.conf get nodes";
         m1.run(&["sh", "-c", kubectl]).unwrap().status.success()
     };
-    let doctor = "doctor --ignore N010 --kubeconfig remote.conf";
+    let doctor = "doctor --kubeconfig remote.conf";
     assert!(!write("https://127.0.0.2:6443"));
     assert_has(
         &etcdha(masters, 5, doctor),

@@ -296,7 +296,12 @@ impl Masters {
 
     /// An etcdha command in the operator's directory, with a clean environment.
     pub(crate) fn etcdha(&self, arguments: &[&str]) -> Command {
-        self.operator.etcdha(arguments)
+        let mut command = self.operator.etcdha(arguments);
+        // Several installers leave etcd without TLS, which the tests of `enable-tls` are about.
+        if arguments.first() == Some(&"status") {
+            command.env("ETCDHA_IGNORE", "plain-http");
+        }
+        command
     }
 
     /// A file in the operator's directory.
@@ -309,15 +314,47 @@ impl Masters {
         Run::of(self.etcdha(arguments), READY)
     }
 
+    /// Waits while `status` reports what Kubernetes puts right by itself after its API has restarted.
+    fn wait_for_kubernetes(&self) {
+        const PASSING: [&str; 3] = [
+            "not yet known",
+            "Service kubernetes at",
+            "renewed its Lease",
+        ];
+        let has_settled = || {
+            let status = capture(&mut self.etcdha(&["status", "-o", "json"]))
+                .unwrap()
+                .stdout;
+            !PASSING.iter().any(|it| status.contains(it))
+        };
+        if self
+            .bed
+            .hosts()
+            .iter()
+            .any(|host| host.path("/etc/kubernetes/admin.conf").exists())
+        {
+            // If it lasts, the caller's assertion shows it.
+            let _ = wait::until_true("Kubernetes to settle", READY, has_settled);
+        }
+    }
+
     /// Runs etcdha and asserts its exit code.
     pub(crate) fn run_expecting(&self, code: i32, arguments: &[&str]) -> Output {
+        if code == 0 && matches!(arguments.first(), Some(&("status" | "doctor"))) {
+            self.wait_for_kubernetes();
+        }
         operator::expect_code(self.etcdha(arguments), code, arguments)
     }
 
-    /// Runs etcdha, and returns its stderr as an error if it fails.
+    /// Runs etcdha, and returns its output as an error if it fails.
     pub(crate) fn run_quietly(&self, arguments: &[&str]) -> anyhow::Result<()> {
         let output = capture(&mut self.etcdha(arguments))?;
-        anyhow::ensure!(output.status.success(), "{}", output.stderr);
+        anyhow::ensure!(
+            output.status.success(),
+            "{}{}",
+            output.stdout,
+            output.stderr
+        );
         Ok(())
     }
 

@@ -59,7 +59,7 @@ fn each_fault_is_named_and_its_advice_works() {
     diagnosed(
         &cluster,
         "e3: etcd.service is stopped",
-        "on e3: systemctl start --no-block etcd.service",
+        "fix: etcdha node repair e3",
     );
     assert_has(
         &etcdha(hosts, 1, "member add e3 --yes"),

@@ -29,6 +29,8 @@ async fn on_a_release_that_serves_both_ways() {
 async fn switch(cluster: &Installed) {
     let hosts = &cluster.hosts;
     etcdha(hosts, 0, "discover e1");
+    // The flag takes the place of the variable with which the other tests accept this.
+    assert_has(&etcdha(hosts, 5, "status --ignore no-drill"), "without TLS");
     etcdha(hosts, 2, "certs enable-tls --close-plain --yes");
     shell(hosts.host("e3"), "systemctl stop etcd");
     assert_has(

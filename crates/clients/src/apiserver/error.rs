@@ -4,7 +4,7 @@ use etcdha_host::http::request::{HttpError, HttpErrorKind, HttpResponse};
 use serde::Deserialize;
 
 /// The most characters of a server's message that an error quotes.
-const MAX_TEXT: usize = 200;
+const MAX_TEXT: usize = 400;
 
 /// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,6 +59,11 @@ impl ApiError {
         }
     }
 
+    /// True if no response came in time.
+    pub(super) fn is_timeout(&self) -> bool {
+        matches!(self, Self::NoResponse(error) if error.kind == HttpErrorKind::Timeout)
+    }
+
     /// True if the response was above the size limit.
     pub(super) fn is_too_large(&self) -> bool {
         matches!(self, Self::NoResponse(error) if error.kind == HttpErrorKind::TooLarge)
@@ -80,6 +85,6 @@ mod tests {
         let said = ApiError::refused("GET /x", &response(r#"{"kind":"Status","message":"no"}"#));
         assert_eq!(said.to_string(), "GET /x: answered 403: no");
         let long = ApiError::refused("GET /x", &response(&"y".repeat(1000)));
-        assert!(long.to_string().len() < 300);
+        assert!(long.to_string().len() < MAX_TEXT + 100);
     }
 }

@@ -5,6 +5,8 @@
 //! The exception is `cluster_info.rs`, with which a joining host finds that CA.
 
 mod access;
+mod admission;
+mod aggregation;
 mod bootstrap_token;
 mod cluster_info;
 mod component;
@@ -32,6 +34,8 @@ mod scheduling;
 mod tokens;
 
 pub use access::{ApiAccess, Credentials};
+pub use admission::{admits, webhooks_for};
+pub use aggregation::{aggregated_apis, reaches_aggregated};
 pub use bootstrap_token::BootstrapToken;
 pub use cluster_info::unverified_cluster_info;
 pub use component::{component_health, url_of as component_url};
@@ -50,10 +54,13 @@ pub use node_list::list_nodes;
 pub use nodes::node_state;
 pub use objects::{ProbeObject, StoredForm};
 pub use pages::Pages;
-pub use probes::{kubernetes_service_addresses, reaches_kubelet, reads_secrets};
+pub use probes::{
+    answers_anonymously, kubernetes_service_addresses, kubernetes_service_url, lapsed_node_leases,
+    reaches_kubelet, reads_secrets,
+};
 pub use process::RunningApiserver;
 pub use removals::{read_removals, removal_beginning_now, store_removal};
-pub use repeat::with_quick_reads;
+pub use repeat::{with_quick_reads, with_usual_reads};
 pub use rewrite::rewrite_all;
 pub use saved_labels::{nodes_with_saved_labels, restore_labels, save_labels};
 pub use scheduling::{has_stopped_reporting, nodes_that_take, some_nodes_that_take};

@@ -2,17 +2,25 @@
 
 use std::net::IpAddr;
 
-use etcdha_host::http::request::HttpRequest;
+use etcdha_host::http::request::{HttpRequest, HttpResponse};
 use etcdha_model::kubernetes::ProbeResult;
+use etcdha_model::{ApiserverUrl, Host};
+use jiff::Timestamp;
+use serde_json::Value;
 
 use super::access::ApiAccess;
 use super::error::ApiError;
 use super::node_list::TABLE;
 use super::nodes::items;
+use super::{Credentials, Pages, with_quick_reads};
 
 /// The apiserver decrypts each Secret to fill the table, but sends only names, types and sizes. More
 /// than one is read, because they may have different keys.
 const SECRETS: &str = "/api/v1/secrets?includeObject=None&limit=100";
+
+const NODE_LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+
+const SERVICE: &str = "/api/v1/namespaces/default/services/kubernetes";
 
 const SERVICE_SLICE: &str =
     "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
@@ -33,6 +41,8 @@ pub async fn reads_secrets(access: &ApiAccess) -> ProbeResult {
             message,
             ..
         }) => ProbeResult::Failed(message),
+        // An apiserver waits for a KMS that does not answer.
+        Err(error) if error.is_timeout() => ProbeResult::Failed(error.to_string()),
         Err(error) => ProbeResult::Unknown(error.to_string()),
     }
 }
@@ -40,14 +50,30 @@ pub async fn reads_secrets(access: &ApiAccess) -> ProbeResult {
 /// Lets the apiserver connect to the kubelet of a Node, as it does for `kubectl logs`.
 pub async fn reaches_kubelet(access: &ApiAccess, node: &str) -> ProbeResult {
     let path = format!("/api/v1/nodes/{node}/proxy/healthz/ping");
-    match access.send_checked(HttpRequest::get(&path)).await {
+    match send_twice(access, HttpRequest::get(&path)).await {
         Ok(_) => ProbeResult::Passed,
         Err(error) => kubelet_failure(error),
     }
 }
 
+/// Sends a request that the apiserver passes on to another server. A timeout usually means that this
+/// server is silent, but a busy apiserver has one too. So the request gets a second chance.
+pub(super) async fn send_twice(
+    access: &ApiAccess,
+    request: HttpRequest<'_>,
+) -> Result<HttpResponse, ApiError> {
+    let send = || with_quick_reads(access.send_checked(request.clone()));
+    match send().await {
+        Err(error) if error.is_timeout() => send().await,
+        result => result,
+    }
+}
+
 fn kubelet_failure(error: ApiError) -> ProbeResult {
     match error {
+        ApiError::NoResponse(ref cause) if error.is_timeout() => {
+            ProbeResult::Failed(cause.reason.clone())
+        }
         // The apiserver has refused our own user, and did not ask the kubelet.
         ApiError::Refused { ref message, .. } if message.contains("cannot get resource") => {
             ProbeResult::Unknown(error.to_string())
@@ -59,6 +85,59 @@ fn kubelet_failure(error: ApiError) -> ProbeResult {
         } => ProbeResult::Failed(message),
         _ => ProbeResult::Unknown(error.to_string()),
     }
+}
+
+/// Checks that a client without credentials gets an answer from a server that its CA verifies.
+pub async fn answers_anonymously(access: &ApiAccess) -> ProbeResult {
+    let access = ApiAccess {
+        credentials: Credentials {
+            ca: access.credentials.ca.clone(),
+            identity: None,
+            token: None,
+        },
+        ..access.clone()
+    };
+    let ask = || access.send(HttpRequest::get("/version"));
+    // A balancer may have chosen an apiserver that has just stopped.
+    if ask().await.is_ok() {
+        return ProbeResult::Passed;
+    }
+    ask()
+        .await
+        .map_or_else(|it| ProbeResult::Failed(it.reason), |_| ProbeResult::Passed)
+}
+
+/// Returns the Nodes whose kubelets have stopped renewing their Leases, each with the seconds since.
+pub async fn lapsed_node_leases(access: &ApiAccess) -> Result<Vec<(String, i64)>, ApiError> {
+    // The operator's clock may be wrong. The clocks of the nodes have a rule of their own.
+    let answer = access.send(HttpRequest::get("/version")).await?;
+    let now = answer.date.ok_or_else(|| ApiError::Unreadable {
+        request: "GET /version".to_owned(),
+        reason: "the answer has no date".to_owned(),
+    })?;
+    let leases = Pages::new(access, NODE_LEASES).collect(|lease| lapse_of(lease, now));
+    Ok(leases.await?.into_iter().flatten().collect())
+}
+
+fn lapse_of(lease: &Value, now: i64) -> Option<(String, i64)> {
+    let renewed: Timestamp = lease["spec"]["renewTime"].as_str()?.parse().ok()?;
+    let age = now - renewed.as_second();
+    let name = lease["metadata"]["name"].as_str()?;
+    (age > lease["spec"]["leaseDurationSeconds"].as_i64()?).then(|| (name.to_owned(), age))
+}
+
+/// The address and port at which pods reach the API.
+pub async fn kubernetes_service_url(access: &ApiAccess) -> Result<Option<ApiserverUrl>, ApiError> {
+    let service = access.object(SERVICE).await?.unwrap_or_default();
+    let address = service["spec"]["clusterIP"]
+        .as_str()
+        .and_then(|it| it.parse().ok());
+    let port = service["spec"]["ports"][0]["port"]
+        .as_u64()
+        .and_then(|it| it.try_into().ok());
+    Ok(address
+        .zip(port)
+        .map(|(address, port)| ApiserverUrl::https(Host::Ip(address), port)))
 }
 
 /// The addresses to which the Service `kubernetes` leads.

@@ -43,6 +43,12 @@ pub async fn with_quick_reads<T>(work: impl Future<Output = T>) -> T {
     LIMITS.scope(QUICK, work).await
 }
 
+/// Undoes [`with_quick_reads`] for `work`, whose apiservers have just answered. A timeout then means
+/// that they are busy.
+pub async fn with_usual_reads<T>(work: impl Future<Output = T>) -> T {
+    LIMITS.scope(USUAL, work).await
+}
+
 /// The failures after which a request is sent again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Repeat {

@@ -58,11 +58,64 @@ pub async fn verify_consistency(
     access: &ClusterAccess,
     endpoints: &[ClientUrl],
 ) -> Result<Consistency, ClusterError> {
+    let connections = connect(access, endpoints).await?;
+    match settled_hashes(&connections).await? {
+        (Verdict::Equal, revision, hashes) => Ok(consistency(revision, &hashes)),
+        (verdict, revision, hashes) => Err(unequal(verdict, revision, &hashes)),
+    }
+}
+
+/// Returns a value for each endpoint, which is the same for those that have the same data.
+///
+/// A member applies no write while it computes a HashKV. Without `uses_hashes`, only the revisions
+/// are compared, which costs nothing, but does not show other values at the same revision.
+///
+/// # Errors
+/// A call has failed, or [`ClusterError::NotCompared`].
+pub async fn data_fingerprints(
+    access: &ClusterAccess,
+    endpoints: &[ClientUrl],
+    uses_hashes: bool,
+) -> Result<Vec<i64>, ClusterError> {
+    let connections = connect(access, endpoints).await?;
+    // A linearizable read sees every revision that any member has reported before it.
+    let newest = revisions(&connections).await?.into_iter().max();
+    let later = revisions(&connections).await?.into_iter();
+    let lags = Vec::from_iter(later.map(|it| (newest.unwrap_or(it).0 - it.0).max(0)));
+    if !uses_hashes || lags.iter().any(|lag| *lag > 0) {
+        return Ok(Vec::from_iter(lags.into_iter().map(i64::signum)));
+    }
+    match settled_hashes(&connections).await? {
+        (verdict @ Verdict::CompactionDiffers, revision, hashes) => {
+            Err(unequal(verdict, revision, &hashes))
+        }
+        (_, _, hashes) => Ok(hashes.iter().map(|it| it.hash.into()).collect()),
+    }
+}
+
+async fn connect(
+    access: &ClusterAccess,
+    endpoints: &[ClientUrl],
+) -> Result<Vec<Connection>, ClusterError> {
     let connections = parallel_map(endpoints, |endpoint| {
         let access = access.clone();
         async move { Connection::open(&endpoint, &access).await }
     });
-    let connections = connections.await?;
+    connections.await
+}
+
+/// The linearizable read also makes each member apply all that was acknowledged before it.
+async fn revisions(connections: &[Connection]) -> Result<Vec<Revision>, ClusterError> {
+    let reads = parallel_map(connections, |connection| async move {
+        connection.linearizable_read().await
+    });
+    reads.await
+}
+
+/// Returns the first hashes that are equal, or else those of the last attempt.
+async fn settled_hashes(
+    connections: &[Connection],
+) -> Result<(Verdict, Revision, Vec<Hash>), ClusterError> {
     let mut attempt = 0;
     loop {
         attempt += 1;
@@ -70,12 +123,11 @@ pub async fn verify_consistency(
         // A member that has restarted since a compaction and one that has not give different
         // answers for that revision, and in an idle cluster no later one comes.
         let is_fresh = attempt > 1;
-        match hashes(&connections, is_fresh).await {
-            Ok((revision, hashes)) => match compare(&hashes) {
-                Verdict::Equal => return Ok(consistency(revision, &hashes)),
-                verdict if last => return Err(unequal(verdict, revision, &hashes)),
-                _ => {}
-            },
+        match hashes(connections, is_fresh).await {
+            Ok((revision, hashes)) if last || compare(&hashes) == Verdict::Equal => {
+                return Ok((compare(&hashes), revision, hashes));
+            }
+            Ok(_) => {}
             // A compaction passed the revision between choosing and hashing it.
             Err(error) if !last && is_compacted(&error) => {}
             Err(error) => return Err(error),
@@ -116,11 +168,7 @@ async fn hashes(
     connections: &[Connection],
     is_fresh: bool,
 ) -> Result<(Revision, Vec<Hash>), ClusterError> {
-    // The linearizable read also makes the member apply all that was acknowledged before it.
-    let reads = parallel_map(connections, |connection| async move {
-        connection.linearizable_read().await
-    });
-    let revision = reads.await?.into_iter().min();
+    let revision = revisions(connections).await?.into_iter().min();
     let revision = revision.ok_or_else(|| ClusterError::NotCompared {
         why: "no member answers".to_owned(),
     })?;

@@ -31,7 +31,7 @@ pub use access::{ClusterAccess, Credentials, TlsMaterial};
 pub use availability::{AvailabilityProbe, AvailabilityReport};
 pub use connect::connect_all;
 pub use connection::Connection;
-pub use consistency::verify_consistency;
+pub use consistency::{data_fingerprints, verify_consistency};
 pub use inventory::KeyAt;
 pub use lag::{Lag, LagLimit};
 pub use member::{LEARNER_NOT_READY, Membership};

@@ -294,24 +294,33 @@ impl<'a> Observer<'a> {
         let mut others = self.clusters();
         let cluster = real_cluster(&others, restored);
         let listed = cluster.and_then(|cluster| Some((cluster, self.lists.remove(&cluster)?)));
-        let Some((cluster_id, listed)) = listed else {
+        let Some((cluster_id, mut listed)) = listed else {
             let errors = self.errors.into_values().collect();
             return Err(ClusterError::NoEndpointAnswers { tried: errors });
         };
         others.retain(|other| other.cluster_id != cluster_id);
+        let is_single = listed.members.len() == 1;
+        // Among clusters of one member with the same id, the first is chosen, not the last to answer.
+        let endpoints = self.access.endpoints.iter();
+        let mut own =
+            endpoints.filter(|url| is_single && self.cluster_of.get(url) == Some(&cluster_id));
+        if let Some(first) = own.find_map(|url| self.alone.get(url)) {
+            listed.members = vec![first.clone()];
+        }
         let same_id_clusters = self.same_id_clusters(cluster_id, &listed);
         let has_own_cluster = |info: &MemberInfo| {
             let mut lone_members = same_id_clusters
                 .iter()
                 .flat_map(|same_id_cluster| &same_id_cluster.members);
-            lone_members.any(|it| it.id == info.id || it.peer_urls == info.peer_urls)
+            !is_single && lone_members.any(|it| it.id == info.id || it.peer_urls == info.peer_urls)
         };
         let answers = self
             .answers
             .iter()
             .filter(|(cluster, member)| *cluster == cluster_id && !has_own_cluster(&member.info));
         let answers: Vec<_> = answers.map(|(_, member)| member).collect();
-        let credible = most_credible(&answers).filter(|_| listed.is_linearizable);
+        let has_twins = is_single && !same_id_clusters.is_empty();
+        let credible = most_credible(&answers).filter(|_| listed.is_linearizable && !has_twins);
         let mut members = Vec::new();
         for info in credible.map_or(listed.members, <[_]>::to_vec) {
             members.push(if has_own_cluster(&info) {
@@ -384,12 +393,15 @@ impl<'a> Observer<'a> {
         clusters
     }
 
-    /// One-member clusters that have the same ID as this larger one.
+    /// One-member clusters that have the same ID as this one.
     fn same_id_clusters(&self, cluster_id: ClusterId, listed: &MemberList) -> Vec<OtherCluster> {
         let endpoints = self.access.endpoints.iter();
         let same_id_clusters = endpoints.filter_map(|url| {
             let only = self.alone.get(url)?;
-            let is_apart = listed.has_several_voters();
+            // A member publishes its own client URLs, so two endpoints of one member show the same.
+            let is_twin =
+                matches!(&listed.members[..], [own] if own.client_urls != only.client_urls);
+            let is_apart = listed.has_several_voters() || is_twin;
             (is_apart && self.cluster_of.get(url) == Some(&cluster_id)).then(|| OtherCluster {
                 cluster_id,
                 endpoints: vec![url.clone()],

@@ -2,7 +2,7 @@
 
 use etcdha_host::files;
 use etcdha_model::kubernetes::config_map_path;
-use etcdha_pki::inspect::certificates;
+use etcdha_pki::inspect::{CertificateFacts, certificates};
 use etcdha_steps::certificate_file::{chains, with_chains};
 use etcdha_steps::{Outcome, SetClusterInfoCa};
 use serde_json::json;
@@ -36,13 +36,21 @@ impl Operation for SetClusterInfoCa {
             let unreadable =
                 || StepError::Message("the kubeconfig in cluster-info can't be edited".to_owned());
             let mut all = chains(text.as_bytes()).map_err(|_| unreadable())?;
-            for old in all.iter_mut().flatten() {
-                if let Some(new) = renewed
+            let successor = |old: &CertificateFacts| {
+                renewed
                     .iter()
                     .find(|it| it.public_key.same_key(&old.public_key))
-                {
-                    old.clone_from(new);
-                }
+            };
+            // During a rotation it has further CAs, which stay. One that has none of ours is outdated.
+            for chain in &mut all {
+                *chain = if chain.iter().any(|old| successor(old).is_some()) {
+                    chain
+                        .iter()
+                        .map(|old| successor(old).unwrap_or(old).clone())
+                        .collect()
+                } else {
+                    renewed.clone()
+                };
             }
             let text = with_chains(text.as_bytes(), &all).ok_or_else(unreadable)?;
             let metadata = json!({"resourceVersion": found["metadata"]["resourceVersion"]});

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use prost::Message;
 use serde::Deserialize;
 
-const PROTOBUF_PREFIX: &[u8] = b"k8s\0";
+pub(super) const PROTOBUF_PREFIX: &[u8] = b"k8s\0";
 
 /// The fields of an object's metadata that say which object it is, and whether it is being deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]

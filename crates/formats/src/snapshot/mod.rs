@@ -28,6 +28,7 @@ pub mod segments;
 mod small_buckets;
 mod status;
 mod stored_cluster;
+mod stored_kubernetes;
 mod survival;
 #[cfg(test)]
 mod tests;
@@ -51,4 +52,5 @@ pub use retention::{Reason, Retention};
 pub use small_buckets::{LeasesAndAuth, leases_and_auth};
 pub use status::{Status, status};
 pub use stored_cluster::StoredCluster;
+pub use stored_kubernetes::StoredKubernetes;
 pub use survival::{Survival, survival};

@@ -1,6 +1,6 @@
 //! Lists the Nodes of Kubernetes in a snapshot. Only keys are read, so their values may be encrypted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::SnapshotError;
 use super::history::KubeSystem;
@@ -24,19 +24,28 @@ pub fn node_names<R: ReadAt>(
     let prefix = kube_system
         .key
         .replace("/namespaces/kube-system", "/minions/");
+    let found = live_values(image, |key, _| Some(key.strip_prefix(&prefix)?.to_owned()))?;
+    Ok(found.into_iter().collect())
+}
+
+/// Returns what `decode` makes of the last value of each key that is not deleted, ordered by key. It
+/// returns `None` for a key that is not wanted.
+pub(super) fn live_values<R: ReadAt, T>(
+    image: &Image<R>,
+    decode: impl Fn(&str, &[u8]) -> Option<T>,
+) -> Result<Vec<T>, SnapshotError> {
     let buckets = image.buckets()?;
     let mut entries = image.entries(find_bucket(&buckets, BucketName::Key)?);
-    let mut names = BTreeSet::new();
+    let mut found = BTreeMap::new();
     while let Some(entry) = entries.next()? {
-        let name = change_of(&entry)?.key.strip_prefix(prefix.as_bytes());
-        let Some(name) = name.and_then(|name| str::from_utf8(name).ok()) else {
+        let change = change_of(&entry)?;
+        let Ok(key) = str::from_utf8(change.key) else {
             continue;
         };
-        if revision_of(&entry)?.is_tombstone {
-            names.remove(name);
-        } else if names.len() < MAX_NODES {
-            names.insert(name.to_owned());
+        found.remove(key);
+        if !revision_of(&entry)?.is_tombstone && found.len() < MAX_NODES {
+            found.extend(decode(key, change.value).map(|it| (key.to_owned(), it)));
         }
     }
-    Ok(names)
+    Ok(found.into_values().collect())
 }

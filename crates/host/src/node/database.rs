@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_formats::datadir::bolt::{BoltError, Image, ReadAt};
 use etcdha_formats::datadir::schema::MemberJson;
-use etcdha_formats::snapshot::StoredCluster;
+use etcdha_formats::snapshot::{StoredCluster, StoredKubernetes};
 
 use super::{HostFile, Node};
 use crate::files::{self, FileError};
@@ -35,6 +35,15 @@ impl Node {
 /// The host can't be reached.
 pub fn members_in(path: &HostPath) -> Result<Option<Vec<MemberJson>>, FileError> {
     read_database(path, |image| StoredCluster::members_in(image).ok())
+}
+
+/// Reads Kubernetes' Nodes and the kubelets' configuration from a database on this machine. It is `None`
+/// if the database is missing or damaged.
+///
+/// # Errors
+/// The file can't be read.
+pub fn read_stored_kubernetes(database: &Path) -> Result<Option<StoredKubernetes>, FileError> {
+    read_database(&database.into(), |image| StoredKubernetes::read(image).ok())
 }
 
 fn read_database<T>(

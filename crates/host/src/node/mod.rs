@@ -12,7 +12,7 @@ mod user_path;
 mod v2_keys;
 
 pub use account::find_account;
-pub use database::{find_damage, members_in};
+pub use database::{find_damage, members_in, read_stored_kubernetes};
 pub use host_file::HostFile;
 pub use managed::{ClientWrites, Node, backup_name, read_client_writes, receipts_on};
 pub use service::{

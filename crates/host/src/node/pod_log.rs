@@ -179,6 +179,9 @@ fn parse_problem(line: &str) -> Option<Reason> {
 
 /// The newest line in which the kubelet says why it does not run a static pod, or why it exited.
 /// `journal` has the newest line first. Without an apiserver, most of its errors are about that.
+///
+/// A back-off only says that the kubelet waits after an earlier failure. That of an image at least
+/// names the image, so it is taken if the failure itself is no longer in the journal.
 pub fn kubelet_reason(journal: &str, pod: &str, manifest: &str) -> Option<String> {
     const ABOUT_A_POD: [&str; 4] = [
         "Error syncing pod",
@@ -187,13 +190,16 @@ pub fn kubelet_reason(journal: &str, pod: &str, manifest: &str) -> Option<String
         "Failed to admit pod",
     ];
     let pod = format!("/{pod}-");
-    let mut lines = journal.lines().filter_map(klog);
-    let (_, text) = lines.find(|(level, text)| {
+    let lines = journal.lines().filter_map(klog).filter(|(level, text)| {
         let is_of_pod = text.contains(&pod) && ABOUT_A_POD.iter().any(|it| text.contains(it));
         let is_error = matches!(level, 'E' | 'F');
-        is_of_pod || (is_error && (text.contains(manifest) || text.contains("command failed")))
-    })?;
-    Some(quotable(text))
+        let is_wanted =
+            is_of_pod || (is_error && (text.contains(manifest) || text.contains("command failed")));
+        is_wanted && !text.contains("CrashLoopBackOff")
+    });
+    let (_, text) = lines.min_by_key(|(_, text)| text.contains("ImagePullBackOff"))?;
+    // Each function that passes the error on has escaped its quotes once more.
+    Some(quotable(&text.replace('\\', "")))
 }
 
 fn klog(line: &str) -> Option<(char, &str)> {
@@ -387,6 +393,27 @@ mod tests {
         ] {
             assert_eq!(find(&(noise.clone() + &line(text))).as_deref(), Some(text));
         }
+    }
+
+    #[test]
+    fn a_back_off_is_no_cause() {
+        let line = |error: &str| {
+            format!(
+                "E0102 03:04:05.000000 1 pod_workers.go:1] \"Error syncing pod, skipping\" err=\"{error}\" pod=\"kube-system/etcd-m1\"\n"
+            )
+        };
+        let waits = line("CrashLoopBackOff: back-off 40s restarting failed container");
+        let waits_for_image = line(r#"ImagePullBackOff: Back-off pulling image \"etcd:3\""#);
+        let cause = line(r#"ErrImagePull: failed to pull image \\\"etcd:3\\\": no such host"#);
+        let find = |lines: &[&str]| kubelet_reason(&lines.concat(), "etcd", "/m/etcd.yaml");
+        assert_eq!(find(&[&waits]), None);
+        assert!(
+            find(&[&waits, &waits_for_image])
+                .unwrap()
+                .contains(r#"image "etcd:3""#)
+        );
+        let found = find(&[&waits, &waits_for_image, &cause]).unwrap();
+        assert!(found.contains(r#"image "etcd:3": no such host"#), "{found}");
     }
 
     proptest! {

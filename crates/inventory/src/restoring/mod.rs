@@ -32,6 +32,8 @@ pub struct Restoring {
     pub apiservers: Vec<ObservedApiserver>,
     /// The kubelets of nodes that are not lost. It is empty for data without Kubernetes.
     pub kubelets: Vec<ObservedKubelet>,
+    /// The Nodes that the cluster has now, and that neither the snapshot nor the cluster file has.
+    pub later_nodes: Vec<String>,
     /// Members that respond, including left-out ones.
     pub running: Vec<RunningMember>,
     /// Members that respond with an error, including left-out ones.

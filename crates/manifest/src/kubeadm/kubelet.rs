@@ -33,6 +33,11 @@ impl KubeletConfiguration {
         }
     }
 
+    /// Returns the text of the file. The kubelet reads JSON as it reads YAML.
+    pub fn render(&self) -> String {
+        format!("{:#}\n", Value::Object(self.fields.clone()))
+    }
+
     /// The value of a field that is a string and not empty.
     pub fn text(&self, name: &str) -> Option<&str> {
         let value = self.fields.get(name)?.as_str();

@@ -219,10 +219,24 @@ impl ClusterView {
             .max()
     }
 
-    /// The other clusters whose ID differs from this one's.
+    /// The other clusters that can't be taken for a member of this one that has started empty.
     pub fn foreign(&self) -> impl Iterator<Item = &OtherCluster> {
         let others = self.others.iter();
-        others.filter(|other| other.cluster_id != self.cluster_id)
+        others.filter(|other| other.cluster_id != self.cluster_id || self.is_twin(other))
+    }
+
+    /// Returns true if both clusters consist of one member, and have the same ids. etcd computes the ids
+    /// from the peer URLs, and a restore that is given none takes `localhost` on every host.
+    pub fn is_twin(&self, other: &OtherCluster) -> bool {
+        let is_same_member = matches!(
+            (&self.members[..], &other.members[..]),
+            ([own], [only]) if own.info.id == only.id
+        );
+        other.cluster_id == self.cluster_id && is_same_member
+    }
+
+    pub fn has_twins(&self) -> bool {
+        self.others.iter().any(|other| self.is_twin(other))
     }
 
     /// The error that says which endpoint belongs to which cluster, this one first.

@@ -2,6 +2,7 @@
 
 mod config_map;
 mod dns;
+mod extensions;
 mod health;
 mod node;
 mod pod;
@@ -9,6 +10,7 @@ mod process;
 
 pub use config_map::{PUBLISHED_CAS, PublishedCa, config_map_path};
 pub use dns::{ClusterDns, DEPLOYMENTS, DnsDeployment};
+pub use extensions::{AggregatedApi, TriedWrite, Webhook};
 pub use health::{ComponentHealth, ProbeResult, ProxySync};
 pub use node::{ListedNode, NodeRemoval, NodeState};
 pub use pod::{PODS, Pod};

@@ -9,19 +9,22 @@ use std::path::{Path, PathBuf};
 use etcdha_inventory::certificate_files::APISERVER;
 use etcdha_inventory::control_plane::{ConfigMap, ELECTED};
 use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile};
-use etcdha_inventory::programs::{BACKUP_JOB, KUBELET, Service, ServiceRole, ServiceState};
+use etcdha_inventory::programs::{
+    BACKUP_JOB, KUBELET, Service, ServiceRole, ServiceState, Substitute,
+};
 use etcdha_inventory::{HostFacts, Inventory, MANIFEST_DIR, Part};
 use etcdha_model::{ApiserverUrl, ClusterSpec, NodeName, Refusal, advice, some_of};
 use etcdha_steps::{
-    Action, BootstrapKubelet, ChownFiles, CopyFromMaster, KUBELET_CONF, Plan, RemoveFile,
-    RestartProgram, ResumeProgram, ReviveService, Starter, Step, WaitComponent,
+    Action, BootstrapKubelet, ChangeComponent, ChownFiles, CopyFromMaster, KUBELET_CONF, Plan,
+    RemoveFile, RestartProgram, ResumeProgram, ReviveService, SetClusterInfoCa, Starter, Step,
+    WaitComponent, WriteFile,
 };
 
 use super::apply::clients::api_of;
 use crate::Options;
-use crate::damage::TriedNode;
 use crate::damage::files::{DamagedFile, Remedy, damaged_files};
 use crate::damage::programs::{ensure_harmless_start, needs_new_kubelet, stuck_components};
+use crate::damage::{TriedNode, supplied};
 use crate::guards::known::{ensure_reached, not_collected, require_host, require_present};
 use crate::request::RepairRequest;
 
@@ -79,9 +82,11 @@ pub fn plan(
         };
         repair.resume_frozen();
         repair.replace_files(request.set_aside)?;
+        repair.replace_manifests()?;
         repair.start_services()?;
         repair.unblock_kubelet();
         repair.restart_components();
+        repair.publish_ca();
         tracing::info!(
             node = %node.name(),
             damaged_files = repair.damaged.len(),
@@ -218,6 +223,11 @@ impl<'a> NodeRepair<'a> {
                     }));
                     self.changed.insert(&file.program);
                 }
+                Remedy::Supply(substitute) => {
+                    self.actions
+                        .push(Action::WriteFile(contents_of(substitute)?));
+                    self.changed.insert(&file.program);
+                }
                 Remedy::Delete => {
                     self.remove_all(|path| {
                         path.with_extension("") == Path::new(HostFacts::KUBELET_SERVING)
@@ -243,6 +253,37 @@ impl<'a> NodeRepair<'a> {
             }
         }
         Ok(())
+    }
+
+    fn replace_manifests(&mut self) -> Result<(), Refusal> {
+        for (_, substitute) in supplied::manifests(self.inventory, self.node) {
+            let manifest = contents_of(substitute)?;
+            // Only a manifest that lacks flags has a pod which must be replaced.
+            self.actions.push(if substitute.flags.is_empty() {
+                Action::WriteFile(manifest)
+            } else {
+                Action::ChangeComponent(Box::new(ChangeComponent {
+                    manifest: WriteFile {
+                        what: format!("the apiserver with --{}", substitute.flags.join(" and --")),
+                        ..manifest
+                    },
+                    files: Vec::new(),
+                    serves: None,
+                }))
+            });
+        }
+        Ok(())
+    }
+
+    fn publish_ca(&mut self) {
+        let source = supplied::master_with_true_ca(self.inventory);
+        if let Some((master, ca)) = source.filter(|(it, _)| it.name() == self.node.name()) {
+            self.actions
+                .push(Action::SetClusterInfoCa(SetClusterInfoCa {
+                    api: api_of(self.spec, master.member, master.name()),
+                    ca: ca.to_owned(),
+                }));
+        }
     }
 
     /// Returns true if a program is going to lack a file after this run. One that still works from
@@ -404,6 +445,11 @@ impl<'a> NodeRepair<'a> {
             }));
         }
     }
+}
+
+fn contents_of(substitute: &Substitute) -> Result<WriteFile, Refusal> {
+    let missing = || not_collected(format_args!("the contents of {}", substitute.source));
+    substitute.write.clone().ok_or_else(missing)
 }
 
 /// A directory of certificates keeps its owner, and is opened to the user's group.

@@ -1,13 +1,13 @@
 //! Lists the damaged files of all nodes, each with what brings it back.
 
-use etcdha_inventory::matching::is_listed_as;
-use etcdha_pki::check::Rule;
 use std::path::Path;
 
+use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::needed_files::{Damage, FileKind, NeededFile, Sharing};
-use etcdha_inventory::programs::{BACKUP_JOB, FRONT_END, KUBELET};
+use etcdha_inventory::programs::{BACKUP_JOB, FRONT_END, KUBELET, Substitute};
 use etcdha_inventory::{HostFacts, Inventory};
 use etcdha_model::NodeName;
+use etcdha_pki::check::Rule;
 
 use super::TriedNode;
 use super::keys::{self, Misfits};
@@ -25,6 +25,8 @@ pub enum Remedy<'a> {
     GiveToUser,
     /// This node has the same file, and it is sound there.
     CopyFrom(&'a NodeName),
+    /// It is made from what kubeadm has kept.
+    Supply(&'a Substitute),
     /// The kubelet makes its serving pair again.
     Delete,
     /// The kubelet asks the cluster for new credentials.
@@ -210,7 +212,16 @@ impl<'a> Survey<'a> {
     fn remedy(&self, node: TriedNode<'a>, file: &'a NeededFile, damage: &Damage) -> Remedy<'a> {
         let is_of_node = [KUBELET, "containerd", "haproxy", "nginx", "keepalived"]
             .contains(&file.program.as_str());
-        let copy = || self.source(node, file).map(Remedy::CopyFrom);
+        let substitute = node
+            .health
+            .substitutes
+            .iter()
+            .find(|it| it.path == file.path);
+        let copy = || {
+            self.source(node, file)
+                .map(Remedy::CopyFrom)
+                .or(substitute.map(Remedy::Supply))
+        };
         let is_serving_pair = file.path.with_extension("") == Path::new(HostFacts::KUBELET_SERVING);
         if let Some(remedy) = self.of_own_service(file, damage) {
             return remedy;
@@ -241,7 +252,7 @@ impl<'a> Survey<'a> {
             (FileKind::OwnSettings | FileKind::Certificate | FileKind::PrivateKey(_), _)
                 if is_of_node =>
             {
-                Remedy::ByHand(Chore::PutBack)
+                substitute.map_or(Remedy::ByHand(Chore::PutBack), Remedy::Supply)
             }
             (FileKind::Authority, _) if is_of_node => copy().unwrap_or_else(|| {
                 if node.member.is_worker() {

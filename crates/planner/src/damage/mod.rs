@@ -4,6 +4,7 @@
 pub mod files;
 mod keys;
 pub mod programs;
+pub mod supplied;
 #[cfg(test)]
 mod tests;
 

@@ -57,15 +57,22 @@ pub fn problems(apiservers: &[ApiserverRow], leases: &[LeaseRow]) -> Vec<Finding
 
 fn lapsed_lease(row: &LeaseRow) -> Option<Finding> {
     let held = row.found.as_ref().ok()?;
-    if !held.is_abandoned || held.is_recovering {
+    if !held.is_abandoned {
         return None;
+    }
+    let program = &row.name;
+    if held.is_recovering {
+        let message = format!(
+            "it is not yet known whether {program} works: an apiserver or etcd has just started, \
+             and no {program} has taken the lease since"
+        );
+        return Some(Finding::new(FindingId::StillStarting, message).about(program));
     }
     let holder = if held.holder.is_empty() {
         "the holder"
     } else {
         &held.host
     };
-    let program = &row.name;
     let message = format!("there is no leader for {program}: {holder} has not renewed its lease");
     Some(Finding::new(FindingId::NoComponentLeader, message).about(program))
 }

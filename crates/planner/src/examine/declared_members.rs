@@ -24,6 +24,16 @@ fn merge_clusters() -> Fix {
     )
 }
 
+/// Ends a split in which each side has writes that the others lack.
+pub(super) fn keep_one_history() -> Fix {
+    let restore = WorkflowRequest::restore_over_running(Backup::in_file("FILE"));
+    advice!(
+        "save the data of each with {}, then run {} with the snapshot that is to stay",
+        SnapshotRequest::SaveFromEndpoint,
+        restore
+    )
+}
+
 /// The differences between the cluster file and the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberDiff {
@@ -125,6 +135,33 @@ fn them(names: &[String]) -> &'static str {
 }
 
 impl OtherMembers {
+    /// Returns the finding for members that were each restored as a cluster of one. Such clusters have
+    /// the same ids, and none of them is more real than the others.
+    pub fn restored_apart(others: &[Self], view: &ClusterView) -> Option<Finding> {
+        let own = view.members.first().filter(|_| view.has_twins())?;
+        let side = |name: String, revision: Option<Revision>| match revision {
+            Some(revision) => format!("{name} at revision {revision}"),
+            None => name,
+        };
+        let mut sides = vec![side(own.info.display_name(), view.revision())];
+        sides.extend(others.iter().map(|it| side(it.names(), it.revision)));
+        let message = format!(
+            "{} separate clusters with one id take writes, as after a restore of each member \
+             without --initial-cluster: {}",
+            sides.len(),
+            sides.join(", ")
+        );
+        Some(Finding::new(FindingId::SecondCluster, message).with_fix(keep_one_history()))
+    }
+
+    fn names(&self) -> String {
+        if self.members.is_empty() {
+            Vec::from_iter(self.endpoints.iter().map(ToString::to_string)).join(", ")
+        } else {
+            self.members.join(", ")
+        }
+    }
+
     /// Returns the problems to report if several clusters respond.
     pub fn problems(others: &[Self], own: &[MemberRow], strays: &[Stray]) -> Vec<Finding> {
         let is_stray = |name: &String| strays.iter().any(|stray| stray.node.as_str() == name);
@@ -155,14 +192,11 @@ impl OtherMembers {
         }
         let own: Vec<_> = own.iter().map(|row| row.name.clone()).collect();
         let mut lines = vec![format!("{} in this one", own.join(", "))];
-        lines.extend(others.iter().map(|other| {
-            let names = if other.members.is_empty() {
-                other.endpoints.iter().map(ToString::to_string).collect()
-            } else {
-                other.members.clone()
-            };
-            format!("{} in cluster {}", names.join(", "), other.cluster_id)
-        }));
+        lines.extend(
+            others
+                .iter()
+                .map(|it| format!("{} in cluster {}", it.names(), it.cluster_id)),
+        );
         let count = others.len() + 1;
         Some(format!(
             "{count} clusters answer: {}; nothing is changed until all endpoints belong to one cluster",

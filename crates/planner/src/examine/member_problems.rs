@@ -24,7 +24,10 @@ const SMALL_DB: u64 = 100 * 1024 * 1024;
 
 /// Returns the problems of a cluster. `status` has its members, and no problems yet.
 pub(super) fn of_cluster(view: &ClusterView, status: &ClusterStatus) -> Vec<Finding> {
-    let mut problems = OtherMembers::problems(&status.others, &status.members, &status.strays);
+    let mut problems = match OtherMembers::restored_apart(&status.others, view) {
+        Some(split) => vec![split],
+        None => OtherMembers::problems(&status.others, &status.members, &status.strays),
+    };
     let mut rejections = view.voters().filter_map(MemberView::rejection);
     if let Some(denial) = rejections.find(|rejection| rejection.is_about_user()) {
         problems.push(Finding::new(FindingId::UserNeeded, denial.cause()).with_fix(denial.fix()));

@@ -16,6 +16,7 @@ mod member_row;
 pub mod next_start;
 pub mod overview;
 pub mod pods;
+mod quoted_error;
 mod release_notes;
 pub mod remarks;
 pub mod schedules;

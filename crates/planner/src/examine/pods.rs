@@ -9,6 +9,7 @@ use etcdha_inventory::{HostFacts, Inventory, MANIFEST_DIR};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{ClusterSpec, NodeName};
 
+use super::quoted_error::action_for;
 use crate::Request;
 use crate::findings::{Danger, Finding, FindingId, Fix};
 use crate::request::{Backup, WorkflowRequest};
@@ -146,18 +147,37 @@ fn cause(master: &MasterPods, pod: &PodFacts) -> Option<Finding> {
             })
         }
         (Process::Absent, _) => {
-            let message = match &pod.kubelet_logged {
-                Some(line) => format!("{name}: {program} does not run; the kubelet logs: {line}"),
-                None => format!("{name}: {program} does not run, and has logged no reason"),
+            let (message, fix) = match &pod.kubelet_logged {
+                Some(line) => (
+                    format!("{name}: {program} does not run; the kubelet logs: {line}"),
+                    after_kubelet_error(name, line),
+                ),
+                None => (
+                    format!("{name}: {program} does not run, and has logged no reason"),
+                    Request::repair_of(name).into(),
+                ),
             };
-            let finding = Finding::new(FindingId::ComponentNotRunning, message);
-            Some(finding.with_request(Request::repair_of(name)))
+            Some(Finding::new(FindingId::ComponentNotRunning, message).with_fix(fix))
         }
         (Process::Runs, Some(logged)) => {
             let message = format!("{name}: {program} is not ready, and logs: {}", logged.text);
-            Some(Finding::new(FindingId::ApiserverLogsError, message))
+            Some(Finding {
+                fix: action_for(name, &logged.text).map(Fix::action),
+                ..Finding::new(FindingId::ApiserverLogsError, message)
+            })
         }
         _ => None,
+    }
+}
+
+/// Advises on a pod that the kubelet fails to start. The repair restarts the kubelet, which ends its
+/// back-off of up to five minutes, but brings back no image and no file.
+pub(super) fn after_kubelet_error(name: &NodeName, error: &str) -> Fix {
+    let restart = Fix::request(Request::repair_of(name));
+    // The kubelet's own exit has a finding, which knows more about its files.
+    match action_for(name, error).filter(|_| !error.contains("command failed")) {
+        Some(action) => restart.after(action),
+        None => restart,
     }
 }
 

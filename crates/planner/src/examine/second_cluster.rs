@@ -36,6 +36,9 @@ pub fn explain(
     earlier: &PendingRemovals,
     other: &OtherCluster,
 ) -> Option<Vec<Stray>> {
+    if view.is_twin(other) {
+        return None;
+    }
     let cause = |node: &MemberSpec| {
         if view
             .members

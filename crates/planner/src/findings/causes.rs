@@ -26,6 +26,8 @@ enum Link {
     IfCritical,
     /// The effect is more than a notice.
     IfUrgent,
+    /// The cause is more than a notice.
+    IfCauseIsUrgent,
     Always,
 }
 
@@ -90,13 +92,15 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
             empty_start,
         ]
         .concat(),
-        Id::NoComponentLeader => [
+        Id::NoComponentLeader | Id::StillStarting => [
             if_critical(&[Id::ApiserverDown]),
             etcd_outage,
             same_subject(&POD_FAULTS),
             empty_start,
         ]
         .concat(),
+        Id::WorkerNotReady => same_subject(&[Id::NodeLeaseLapsed]),
+        Id::ServiceFails => vec![(Id::KubeProxy, Link::IfCauseIsUrgent)],
         Id::EtcdQuorum => linked(Link::Always, &[Id::MemberDown, Id::MemberRejectsClient]),
         Id::EndpointNotRedundant => linked(Link::Always, &[Id::MemberDown, Id::ApiserverDown]),
         Id::KubernetesNotChecked => if_critical(&[Id::ApiserverDown]),
@@ -115,31 +119,38 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
     }
 }
 
-/// Some rules of `lint` find what a finding of its own says too. The others may follow from damage.
+/// Some rules of `lint` find what a finding of its own says too. This returns that finding.
+pub(crate) fn repeated_by(id: FindingId) -> Option<FindingId> {
+    use FindingId as Id;
+    let Id::ManifestRule(rule) = id else {
+        return None;
+    };
+    Some(match rule {
+        ManifestRule::ClientHttp | ManifestRule::PeerHttp => Id::PlainHttp,
+        ManifestRule::TwoFilesOnePod => Id::ManifestCopied,
+        ManifestRule::DataDirOutsideMounts => Id::DataInContainer,
+        ManifestRule::ForceNewCluster => Id::ForceNewCluster,
+        ManifestRule::CertificateValidity => Id::CertificateRule(Rule::Expired),
+        ManifestRule::CertificateExpires => Id::CertificateRule(Rule::ExpiresSoon),
+        _ => return None,
+    })
+}
+
+/// A rule of `lint` that repeats no other finding may be broken because of damage.
 fn causes_of_lint(id: FindingId) -> Vec<(FindingId, Link)> {
     use FindingId as Id;
-    let same = match id {
-        Id::ManifestRule(ManifestRule::ClientHttp | ManifestRule::PeerHttp) => Id::PlainHttp,
-        Id::ManifestRule(ManifestRule::TwoFilesOnePod) => Id::ManifestCopied,
-        Id::ManifestRule(ManifestRule::DataDirOutsideMounts) => Id::DataInContainer,
-        Id::ManifestRule(ManifestRule::ForceNewCluster) => Id::ForceNewCluster,
-        Id::ManifestRule(ManifestRule::CertificateValidity) => Id::CertificateRule(Rule::Expired),
-        Id::ManifestRule(ManifestRule::CertificateExpires) => {
-            Id::CertificateRule(Rule::ExpiresSoon)
-        }
-        _ => {
-            let damage = [
-                Id::FilesLost,
-                Id::FilesDamaged,
-                Id::ManifestInvalid,
-                Id::MemberFault,
-                Id::ComponentExits,
-                Id::ServiceExits,
-            ];
-            return damage.map(|id| (id, Link::IfUrgent)).into();
-        }
-    };
-    vec![(same, Link::Always)]
+    let damage = [
+        Id::FilesLost,
+        Id::FilesDamaged,
+        Id::ManifestInvalid,
+        Id::MemberFault,
+        Id::ComponentExits,
+        Id::ServiceExits,
+    ];
+    match repeated_by(id) {
+        Some(same) => vec![(same, Link::Always)],
+        None => damage.map(|id| (id, Link::IfUrgent)).into(),
+    }
 }
 
 impl Link {
@@ -147,6 +158,7 @@ impl Link {
         match self {
             Self::Always => true,
             Self::IfUrgent => effect.danger != Danger::Notice,
+            Self::IfCauseIsUrgent => cause.danger != Danger::Notice,
             Self::IfCritical => cause.danger == Danger::Critical,
             Self::SameSubject => {
                 let pairs = [

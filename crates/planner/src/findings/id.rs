@@ -99,6 +99,8 @@ finding_ids! {
     PodsTrustOldCa "pods-trust-old-ca" Certificates Notice;
     /// The self-signed certificate that a kubelet serves has expired.
     KubeletServingExpired "kubelet-serving-expired" Certificates Notice;
+    /// No master has the key of one of kubeadm's CAs, so its certificates can't be renewed.
+    CaKeyLost "ca-key-lost" Certificates Warning;
     /// The certificates of a host could not be read.
     CertificatesNotChecked "certificates-not-checked" Certificates Notice;
     /// A server did not answer, so only its files were checked.
@@ -139,6 +141,8 @@ finding_ids! {
     MemberCertificateExpired "member-certificate-expired" Etcd Critical;
     /// A member serves a certificate that expires within 30 days.
     MemberCertificateExpires "member-certificate-expires" Etcd Warning;
+    /// The members have one leader, but not the same data.
+    DataDiffers "data-differs" Etcd Critical;
     /// A member has other voters in its list than the rest.
     MembersDisagree "members-disagree" Etcd Warning;
     /// The member list has an entry without a process, which counts as a member that is down.
@@ -247,6 +251,24 @@ finding_ids! {
     ApiserverCertificateExpires "apiserver-certificate-expires" Kubernetes Warning;
     /// No scheduler or no controller manager is active.
     NoComponentLeader "no-component-leader" Kubernetes Critical;
+    /// A scheduler or a controller manager has not yet been seen to work since the API has restarted.
+    StillStarting "still-starting" Kubernetes Warning;
+    /// An admission webhook does not answer, so that no Pod can be created or no Lease be renewed.
+    WebhookFails "webhook-fails" Kubernetes Warning;
+    /// An apiserver is ready, but fails to create a Pod or a Lease as a dry run.
+    WriteFails "write-fails" Kubernetes Warning;
+    /// A kubelet has stopped renewing the Lease of its Node.
+    NodeLeaseLapsed "node-lease-lapsed" Kubernetes Warning;
+    /// A node can't reach the API through the Service `kubernetes`, or not with the CA that pods get.
+    ServiceFails "service-fails" Kubernetes Warning;
+    /// An aggregated API does not answer, so discovery is incomplete and no namespace can be deleted.
+    AggregatedApiFails "aggregated-api-fails" Kubernetes Warning;
+    /// The ConfigMap `cluster-info` has a wrong CA or server, so no node can join.
+    JoinFails "join-fails" Kubernetes Warning;
+    /// `kubeadm upgrade` has dropped a flag from the manifest of an apiserver that now fails.
+    FlagsDropped "flags-dropped" Kubernetes Warning;
+    /// Somebody has drained an apiserver in a front end.
+    DrainedByHand "drained-by-hand" Kubernetes Notice;
     /// The cluster has an endpoint that is meant to outlive any master, but does not.
     EndpointNotRedundant "endpoint-not-redundant" Kubernetes Warning;
     /// Only one apiserver exists or is ready.
@@ -274,9 +296,9 @@ finding_ids! {
     /// A node can't reach an apiserver.
     ApiserverUnreachable "apiserver-unreachable" Kubernetes Notice;
     /// An apiserver can't read Secrets.
-    ApiserverSecrets "apiserver-secrets" Kubernetes Notice;
+    ApiserverSecrets "apiserver-secrets" Kubernetes Warning;
     /// An apiserver can't reach a kubelet.
-    ApiserverKubelet "apiserver-kubelet" Kubernetes Notice;
+    ApiserverKubelet "apiserver-kubelet" Kubernetes Warning;
     /// An apiserver is not behind the Service `kubernetes`.
     ApiserverService "apiserver-service" Kubernetes Notice;
     /// A scheduler or a controller manager that would take over is not healthy.
@@ -298,11 +320,11 @@ finding_ids! {
     NodeNotInFile "node-not-in-file" Kubernetes Notice;
     /// A worker has joined the cluster and has no Node, as after the restore of an earlier snapshot.
     WorkerWithoutNode "worker-without-node" Kubernetes Warning;
-    /// The Node of a worker is not ready. `status` only notes this.
+    /// The Node of a worker is not ready.
     WorkerNotReady "worker-not-ready" Kubernetes Warning;
     /// Something about the control plane could not be checked.
     KubernetesNotChecked "kubernetes-not-checked" Kubernetes Notice;
-    /// etcdha can't log in to a host. For a worker whose Node is ready, this is only a notice.
+    /// etcdha can't log in to a host. For a worker whose kubelet still reports, this is only a notice.
     HostUnreachable "host-unreachable" Hosts Warning;
     /// A file that a program needs is missing, damaged, closed to its user, or another cluster's.
     FilesDamaged "files-damaged" Hosts Warning;

@@ -82,6 +82,7 @@ impl FindingId {
             Self::StartedEmpty
             | Self::DataInContainer
             | Self::SecondCluster
+            | Self::DataDiffers
             | Self::Alarm
             | Self::MemberRemoved
             | Self::MemberNeverStarted => (Layer::Etcd, Damage),
@@ -92,14 +93,22 @@ impl FindingId {
             | Self::MemberDown
             | Self::MemberRejectsClient
             | Self::EvenVoters => (Layer::Etcd, Symptom),
-            Self::ManifestMissing | Self::ManifestInvalid => (Layer::Apiserver, Damage),
+            Self::ManifestMissing | Self::ManifestInvalid | Self::FlagsDropped => {
+                (Layer::Apiserver, Damage)
+            }
             Self::ComponentExits | Self::ComponentNotRunning | Self::ApiserverLogsError => {
                 (Layer::Apiserver, Failure)
             }
-            Self::ApiserverDown => (Layer::Apiserver, Symptom),
+            Self::ApiserverDown | Self::WriteFails | Self::ApiserverSecrets => {
+                (Layer::Apiserver, Symptom)
+            }
+            // Its server is usually a pod, which a fault in any lower layer may have stopped.
+            Self::WebhookFails => (Layer::Components, Failure),
             Self::ProxyStopped | Self::EndpointFails => (Layer::Endpoint, Failure),
             Self::ComponentStuck => (Layer::Components, Failure),
-            Self::NoComponentLeader | Self::ComponentUnhealthy => (Layer::Components, Symptom),
+            Self::NoComponentLeader | Self::ComponentUnhealthy | Self::StillStarting => {
+                (Layer::Components, Symptom)
+            }
             Self::WorkerWithoutNode => (Layer::Nodes, Failure),
             Self::WorkerNotReady
             | Self::MemberNodeNotReady
@@ -109,6 +118,10 @@ impl FindingId {
             | Self::ApiserverKubelet
             | Self::KubeProxy
             | Self::FrontEnd
+            | Self::NodeLeaseLapsed
+            | Self::ServiceFails
+            | Self::AggregatedApiFails
+            | Self::JoinFails
             | Self::EndpointUnresolved => (Layer::Nodes, Symptom),
             Self::ScheduleFails | Self::FollowerFails | Self::FollowerLags => {
                 (Layer::Backups, Symptom)

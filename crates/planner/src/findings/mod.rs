@@ -14,6 +14,7 @@ use etcdha_model::without_private_keys;
 
 use crate::Request;
 
+pub(crate) use causes::repeated_by;
 pub use causes::{Group, grouped};
 pub use etcdha_model::Fix;
 pub use id::{FindingId, UnknownFindingId};

@@ -1,4 +1,4 @@
-//! Puts a node's renewed CA into the ConfigMap `cluster-info`, from which joining nodes take it.
+//! Puts a node's CA into the ConfigMap `cluster-info`, from which joining nodes take it.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ pub struct SetClusterInfoCa {
 
 impl fmt::Display for SetClusterInfoCa {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("put the renewed CA into cluster-info")
+        f.write_str("put the CA into cluster-info")
     }
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use etcdha_clients::etcd::{
-    ClusterAccess, Connection, Versions, observe_all, observe_all_settled, observe_settled,
-    v2_contents,
+    ClusterAccess, Connection, Versions, data_fingerprints, observe_all, observe_all_settled,
+    observe_settled, v2_contents,
 };
 use etcdha_formats::snapshot::history::KubeSystem;
 use etcdha_host::tls_probe;
@@ -16,6 +16,9 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 
 use super::{Collector, Purpose};
+
+/// A member stops applying writes while it computes a HashKV. Up to this size that takes milliseconds.
+const MAX_HASHED_BYTES: u64 = 32 << 20;
 
 /// An operator may delete one of these, but not all.
 const KUBEADM_OBJECTS: [&str; 3] = [
@@ -72,6 +75,9 @@ impl Collector<'_> {
                 )
             });
             details.cluster_versions = self.wait(join_all(versions)).into_iter().collect();
+        }
+        if self.wants(Part::SameData) {
+            details.data_groups = self.wait(data_groups(view, access));
         }
         if self.wants(Part::V2Keys) {
             let urls = answering
@@ -153,6 +159,36 @@ pub(crate) async fn read_kube_system(
     // Revision 0 stands for the latest one.
     let found = connection.read_key_at(key, Revision(0)).await?;
     Ok(found.and_then(|found| KubeSystem::parse(key.as_bytes(), &found.value)))
+}
+
+async fn data_groups(view: &ClusterView, access: &ClusterAccess) -> Fact<Vec<Vec<MemberId>>> {
+    let serving = view
+        .voters()
+        .filter(|it| it.is_healthy())
+        .filter_map(|member| {
+            let url = member
+                .seen_at
+                .as_ref()
+                .or(member.info.client_urls.first())?;
+            Some((member, url.clone()))
+        });
+    let (members, urls): (Vec<_>, Vec<_>) = serving.unzip();
+    if members.len() < 2 {
+        return Fact::NotCollected;
+    }
+    let is_small = |it: &&MemberView| {
+        it.status
+            .as_ref()
+            .is_ok_and(|it| it.db_size <= MAX_HASHED_BYTES)
+    };
+    let compared = data_fingerprints(access, &urls, members.iter().all(is_small)).await;
+    Fact::of(compared.map(|fingerprints| {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (member, fingerprint) in members.iter().zip(fingerprints) {
+            groups.entry(fingerprint).or_default().push(member.info.id);
+        }
+        Some(groups.into_values().collect())
+    }))
 }
 
 async fn served_certificates(

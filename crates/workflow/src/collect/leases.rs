@@ -1,5 +1,7 @@
 //! Reads the leader election leases of the scheduler and the controller manager directly from etcd.
 
+use std::time::Duration;
+
 use etcdha_clients::apiserver::Lease;
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_host::node::Node;
@@ -17,7 +19,10 @@ const LEASES: [&str; 2] = ["kube-scheduler", "kube-controller-manager"];
 /// Seconds beyond a lease's duration after which it counts as abandoned; allows for clock skew.
 const LEASE_SLACK: i64 = 10;
 
-/// Seconds after an apiserver or etcd pod starts during which a lapsed lease is not a problem. Its
+/// A holder renews its lease every two seconds by default.
+const RENEWAL: Duration = Duration::from_millis(2500);
+
+/// Seconds after an apiserver or etcd pod starts during which a lapsed lease may still recover. Its
 /// holder exits when the API is down for 10 s, and the kubelet restarts it only after a back-off.
 const RESTART_GRACE: u64 = 120;
 
@@ -31,7 +36,7 @@ impl Collector<'_> {
             let pod = rows.find_map(|row| row.pod.known());
             let prefix = pod.map_or("/registry", |pod| &pod.etcd.prefix);
             let access = access.with_endpoints(view.live_endpoints());
-            let mut leases = self.wait(leases(&access, prefix, self.now));
+            let mut leases = self.wait(confirmed_leases(&access, prefix, self.now));
             allow_for_restarts(
                 &mut leases,
                 &identity::reachable(spec, spec.control_planes()),
@@ -61,6 +66,24 @@ fn allow_for_restarts(rows: &mut [LeaseRow], masters: &[Node]) {
             held.is_recovering = true;
         }
     }
+}
+
+/// Reads the leases, and a second time if one seems to have lapsed. One that is renewed in between is
+/// held, however much the clocks of its holder and of this machine differ.
+async fn confirmed_leases(access: &ClusterAccess, prefix: &str, now: Timestamp) -> Vec<LeaseRow> {
+    let before = leases(access, prefix, now).await;
+    let mut held = before.iter().filter_map(|row| row.found.as_ref().ok());
+    if !held.any(|it| it.is_abandoned && !it.holder.is_empty()) {
+        return before;
+    }
+    tokio::time::sleep(RENEWAL).await;
+    let mut after = leases(access, prefix, now).await;
+    for (earlier, later) in before.iter().zip(&mut after) {
+        if let (Ok(earlier), Ok(later)) = (&earlier.found, &mut later.found) {
+            later.is_abandoned &= later.holder.is_empty() || later.renewed == earlier.renewed;
+        }
+    }
+    after
 }
 
 /// Reads both leases from whichever member answers. `prefix` is the apiservers' `--etcd-prefix`.
@@ -130,7 +153,7 @@ mod tests {
     use etcdha_planner::examine::apiservers::problems;
 
     /// Whether a released lease is a problem on a master with one process of this age.
-    fn is_problem(program: &str, age: u64, is_in_pod: bool) -> bool {
+    fn is_lost(program: &str, age: u64, is_in_pod: bool) -> bool {
         let root = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let path = root.path().join("proc").join(name);
@@ -158,16 +181,19 @@ mod tests {
             found: Ok(held(&lease, now)),
         }];
         allow_for_restarts(&mut rows, &[master]);
-        !problems(&[], &rows).is_empty()
+        let [only] = &problems(&[], &rows)[..] else {
+            panic!("a lapsed lease is never fine");
+        };
+        only.id.as_str() == "no-component-leader"
     }
 
     #[test]
-    fn a_lapsed_lease_is_no_problem_just_after_a_restart() {
+    fn a_lapsed_lease_is_not_yet_known_to_be_lost_just_after_a_restart() {
         for program in ["kube-apiserver", "etcd"] {
-            assert!(!is_problem(program, RESTART_GRACE, true), "{program}");
-            assert!(is_problem(program, RESTART_GRACE + 1, true), "{program}");
+            assert!(!is_lost(program, RESTART_GRACE, true), "{program}");
+            assert!(is_lost(program, RESTART_GRACE + 1, true), "{program}");
         }
-        assert!(is_problem("kube-scheduler", 5, true), "it may be crashing");
-        assert!(is_problem("etcd", 5, false), "it may be a drill's");
+        assert!(is_lost("kube-scheduler", 5, true), "it may be crashing");
+        assert!(is_lost("etcd", 5, false), "it may be a drill's");
     }
 }

@@ -37,6 +37,7 @@ use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::with_quick_reads;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_inventory::certificate_files::CertificateFiles;
 use etcdha_inventory::{Fact, Inventory, Part};
 use etcdha_model::etcd::{ClusterError, ErrorClass};
 use etcdha_planner::commands::apply::drift;
@@ -46,6 +47,8 @@ use jiff::Timestamp;
 use tokio::runtime::Handle;
 
 use crate::Cluster;
+use crate::certs::retired;
+use crate::certs::rotation_file::rotation_fact;
 use crate::hosts::ca_location::ca_key_holder;
 use crate::request::ChangeRequest;
 use crate::run::Run;
@@ -226,6 +229,17 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
         inventory,
         etcd_error,
     }
+}
+
+/// Returns an inventory with what still depends on the CAs that a rotation has replaced, for a command
+/// that has read the certificates itself.
+pub async fn collect_retired_cas(spec: &Cluster, files: &CertificateFiles) -> Inventory {
+    let mut inventory = Inventory::new(Some(spec.spec.clone()), Timestamp::now());
+    inventory.retired_cas = retired::observe(spec, files, spec.hosts.request_timeout()).await;
+    if inventory.retired_cas.known().is_some() {
+        inventory.rotation = rotation_fact(spec);
+    }
+    inventory
 }
 
 /// Adds the apiservers and the front ends, for a command that has found out that it needs them.

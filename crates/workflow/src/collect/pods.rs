@@ -55,7 +55,7 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
     let is_absent = |pod: &PodFacts| pod.process == Process::Absent;
     if master.pods.iter().any(is_absent) && systemd::is_controllable(&node.host)? {
         master.is_kubelet_stopped = systemd::is_stopped(&node.host, "kubelet")?;
-        let journal = systemd::journal(&node.host, "kubelet", SystemTime::now() - JOURNAL_AGE)?;
+        let journal = kubelet_journal(node)?;
         for pod in master.pods.iter_mut().filter(|pod| is_absent(pod)) {
             if let Manifest::Valid(path) = &pod.manifest {
                 let file = path.to_string_lossy();
@@ -64,6 +64,10 @@ pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterP
         }
     }
     Ok(master)
+}
+
+pub(super) fn kubelet_journal(node: &Node) -> Result<String, FileError> {
+    systemd::journal(&node.host, "kubelet", SystemTime::now() - JOURNAL_AGE)
 }
 
 fn lost_kubeconfig_of_kubelet(node: &Node) -> Result<Option<PathBuf>, FileError> {

@@ -14,6 +14,7 @@ use etcdha_pki::inspect::{certificates, covers, first_certificate};
 use jiff::Timestamp;
 
 use super::member_host;
+use super::pods::kubelet_journal;
 use crate::Cluster;
 
 /// How far back a service's journal is searched.
@@ -97,6 +98,10 @@ fn observe(
         if let Some(unit) = &setup.unit {
             let journal = systemd::journal(&node.host, unit, SystemTime::now() - JOURNAL_AGE)?;
             trouble.failure = pod_log::service_failure(&journal);
+        } else {
+            let manifest = setup.path.to_string_lossy();
+            trouble.kubelet_logged =
+                pod_log::kubelet_reason(&kubelet_journal(node)?, "etcd", &manifest);
         }
     }
     Ok(trouble)

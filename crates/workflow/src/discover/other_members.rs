@@ -219,7 +219,8 @@ pub(super) fn member_of(
     let address = resolve(host, &peer.host).ok()??;
     let name = node_of(&info.name, &[address], overrides, &mut Vec::new()).ok()?;
     Some(MemberSpec {
-        etcd_name: other_name(Some(&info.name), &name),
+        // A member that has never started has no name yet.
+        etcd_name: other_name(Some(info.name.as_str()).filter(|it| !it.is_empty()), &name),
         peer_host: other_host(std::iter::once(peer), address),
         client_host: other_host(info.client_urls.iter().map(|it| &it.0), address),
         ..MemberSpec::new(name, address, spec.topology)

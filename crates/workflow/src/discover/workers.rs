@@ -7,22 +7,31 @@ use etcdha_model::{ClusterSpec, MemberSpec, Role};
 
 use crate::Cluster;
 use crate::apiserver::api::Api;
+use crate::hosts::stored_kubernetes;
 
 /// Adds to `spec` the workers that it does not name yet, and returns notes for the operator.
-/// `found` is the cluster as it was read from its hosts. An API that is down is only noted: the
-/// cluster file is needed most on such a day.
+/// `found` is the cluster as it was read from its hosts. While the API is down, the Nodes come from
+/// etcd's database: the cluster file is needed most on such a day.
 pub async fn add_workers(found: &Cluster, spec: &mut ClusterSpec) -> Vec<String> {
     let nodes = match Api::find(found, None, found.hosts.request_timeout()) {
         Ok(Some(api)) => {
             api.query(|access| async move { list_nodes(&access).await })
                 .await
         }
-        Ok(None) => Ok(Vec::new()),
+        Ok(None) if found.control_planes().next().is_none() => Ok(Vec::new()),
+        Ok(None) => Err("no master has an admin.conf".to_owned()),
         Err(why) => Err(why),
     };
     match nodes {
         Ok(nodes) => add(spec, &nodes),
-        Err(why) => vec![format!("the workers could not be listed: {why}")],
+        Err(why) => {
+            let note = format!("the workers could not be listed: {why}");
+            let Some(stored) = stored_kubernetes::read(found) else {
+                return vec![note];
+            };
+            let note = format!("{note}; they were read from etcd's database");
+            [vec![note], add(spec, &stored.nodes)].concat()
+        }
     }
 }
 

@@ -20,3 +20,4 @@ pub mod program;
 pub(crate) mod services;
 pub(crate) mod shared_address;
 pub(crate) mod static_pods;
+pub(crate) mod stored_kubernetes;

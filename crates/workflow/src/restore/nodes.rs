@@ -87,9 +87,9 @@ impl Reported {
         });
         let silent = self.silent.iter().map(|name| {
             format!(
-                "the kubelet of {name} has not renewed its Lease, so Kubernetes will move its \
-                 pods in five minutes; fix: start that host, and run {} with {name} in the \
-                 cluster file",
+                "the kubelet of {name} has not renewed its Lease, so that node runs no pods after five \
+                 minutes at most; fix: start that host and restart its kubelet, or run {} with {name} \
+                 in the cluster file",
                 WorkflowRequest::Apply
             )
         });

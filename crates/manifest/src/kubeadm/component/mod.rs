@@ -15,6 +15,7 @@ mod compare;
 mod declared;
 mod files;
 mod flex_volumes;
+mod previous;
 #[cfg(test)]
 mod tests;
 

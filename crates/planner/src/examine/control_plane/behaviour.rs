@@ -5,9 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_inventory::control_plane::{
-    ApiserverProbes, Behaviour, ControlPlaneFacts, ELECTED, Master, NodeFacts,
-};
+use etcdha_inventory::control_plane::{Behaviour, ControlPlaneFacts, ELECTED, Master, NodeFacts};
 use etcdha_model::kubernetes::{ComponentHealth, ProbeResult, ProxySync};
 use etcdha_model::{NodeName, counted, some_of};
 
@@ -45,13 +43,16 @@ pub(super) fn judge(facts: &ControlPlaneFacts, status: &mut ControlPlaneStatus) 
     pod_nodes(&facts.masters, behaviour, status);
 }
 
-/// A kube-proxy that does not work is a fault, however many masters there are.
+/// Secrets, kubelets and kube-proxies must work, however many masters there are.
 pub(super) fn judge_single_master(facts: &ControlPlaneFacts, status: &mut ControlPlaneStatus) {
     let Some(behaviour) = &facts.behaviour else {
         return;
     };
     let mut found = ControlPlaneStatus::default();
+    secrets(behaviour, &mut found);
+    kubelets(behaviour, &mut found);
     kube_proxies(behaviour, &mut found);
+    status.notes.append(&mut found.notes);
     status.notes.extend(
         found
             .weaknesses
@@ -170,7 +171,7 @@ fn secrets(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
 }
 
 /// An apiserver is at fault if another one reaches the kubelet, or if none reaches any. A single
-/// kubelet that none reaches is not made worse by a master's death, and proves nothing either.
+/// kubelet that none reaches is a fault of its node, which a master's death does not make worse.
 fn kubelets(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
     let all = || {
         behaviour
@@ -186,7 +187,7 @@ fn kubelets(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
         let line = "whether the apiservers reach a kubelet: no node has a Node that is up";
         status.unchecked.push(line.to_owned());
     }
-    let mut unreached = BTreeMap::new();
+    let (mut unreached, mut broken) = (BTreeMap::new(), BTreeMap::new());
     for probes in &behaviour.apiservers {
         let mut failed = Vec::new();
         for (node, result) in &probes.kubelets {
@@ -201,12 +202,26 @@ fn kubelets(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
                         probes.master
                     ));
                 }
-                ProbeResult::Failed(why) | ProbeResult::Unknown(why) => {
+                ProbeResult::Failed(why) => {
+                    unreached.entry(node).or_insert(why);
+                    broken.entry(node).or_insert(why);
+                }
+                ProbeResult::Unknown(why) => {
                     unreached.entry(node).or_insert(why);
                 }
             }
         }
-        kubelet_failures(probes, &failed, status);
+        let master = probes.master.as_str();
+        status.weaknesses.extend(kubelet_failure(master, &failed));
+    }
+    let masters = some_of(behaviour.apiservers.iter().map(|it| it.master.as_str()));
+    for (node, why) in broken {
+        let member = behaviour
+            .members
+            .get(node)
+            .map_or(node.as_str(), NodeName::as_str);
+        let finding = kubelet_failure(&masters, &[(node, why)]);
+        status.notes.extend(finding.map(|it| it.on(member)));
     }
     for (node, why) in unreached {
         status.add_unanswered(format!(
@@ -215,15 +230,9 @@ fn kubelets(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
     }
 }
 
-fn kubelet_failures(
-    probes: &ApiserverProbes,
-    failed: &[(&str, &str)],
-    status: &mut ControlPlaneStatus,
-) {
-    let Some((_, why)) = failed.first() else {
-        return;
-    };
-    let master = &probes.master;
+/// `failed` has each Node with its error.
+fn kubelet_failure(master: &str, failed: &[(&str, &str)]) -> Option<Finding> {
+    let (_, why) = failed.first()?;
     let nodes = some_of(failed.iter().map(|(node, _)| *node));
     let fix = if why.contains("user=kube-apiserver-kubelet-client") {
         BIND_KUBELET_CLIENT.to_owned()
@@ -246,7 +255,7 @@ fn kubelet_failures(
     let message = format!(
         "the apiserver of {master} can't use the kubelet of {nodes}, so logs and exec fail: {why}"
     );
-    status.add_weakness(FindingId::ApiserverKubelet, message, fix);
+    Some(Finding::new(FindingId::ApiserverKubelet, message).with_fix(fix))
 }
 
 fn service(masters: &[Master], behaviour: &Behaviour, status: &mut ControlPlaneStatus) {

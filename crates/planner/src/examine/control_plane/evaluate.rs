@@ -139,6 +139,16 @@ impl Evaluation<'_> {
                     .with_fix_if(format!("to see why, on {name}"), "journalctl -u kubelet"),
             );
         }
+        let mut drained = BTreeMap::<_, Vec<_>>::new();
+        for (server, node) in &self.facts.drained {
+            drained.entry(server).or_default().push(node.as_str());
+        }
+        for (server, nodes) in drained {
+            let message = format!("somebody has drained {server} on {}", some_of(nodes));
+            status
+                .notes
+                .push(Finding::new(FindingId::DrainedByHand, message));
+        }
         for name in &self.facts.workers_without_node {
             let message =
                 format!("{name} has joined the cluster but has no Node, so it runs no pod");

@@ -8,7 +8,7 @@ use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, Topology, bytes, shell_
 
 use crate::Request;
 use crate::damage::programs::{foreign_data, unless_written};
-use crate::examine::pods::{put_back_for_member, restore_files};
+use crate::examine::pods::{after_kubelet_error, put_back_for_member, restore_files};
 use crate::examine::release_notes::change_of_release;
 use crate::findings::Fix;
 use crate::request::{CertificateRequest, Existing, WorkflowRequest};
@@ -285,6 +285,15 @@ fn without_failure(
             facts.unit.as_deref().unwrap_or("the kubelet")
         );
         return Some((cause, Remedy::of(repair.or(start.map(Fix::action))?)));
+    }
+    if let Some(error) = facts
+        .trouble
+        .kubelet_logged
+        .as_ref()
+        .filter(|_| facts.runs == Some(false))
+    {
+        let cause = format!("the kubelet can't start etcd: {error}");
+        return Some((cause, Remedy::of(after_kubelet_error(&member.name, error))));
     }
     let cause = "etcd does not run, and has logged no reason".to_owned();
     (facts.runs == Some(false)).then(|| (cause, repair.map_or(Remedy::Unknown, Remedy::of)))

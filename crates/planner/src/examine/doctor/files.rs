@@ -1,16 +1,83 @@
 //! The rules of `doctor` for the files that the programs of a node need.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use etcdha_inventory::Inventory;
 use etcdha_inventory::needed_files::{Damage, FileKind};
 use etcdha_model::{ClusterSpec, NodeName, advice};
 
 use super::Examination;
 use crate::damage::files::{Chore, DamagedFile, OwnService, Remedy, damaged_files};
+use crate::damage::{TriedNode, supplied};
 use crate::findings::{Danger, Finding, FindingId, Fix, Layer};
 use crate::request::{Backup, FrontEndRequest, RepairRequest, SnapshotRequest, WorkflowRequest};
 use crate::{Command, Request};
 
 impl Examination {
+    /// Advises the previous version of a manifest where that is the repair.
+    pub(super) fn add_supplied_manifests(&mut self, inventory: &Inventory) {
+        for node in TriedNode::all(inventory) {
+            let name = node.name();
+            for (component, substitute) in supplied::manifests(inventory, node) {
+                let (path, source) = (substitute.path.display(), &substitute.source);
+                let finding = if substitute.flags.is_empty() {
+                    self.findings.retain(|it| {
+                        let subject = (it.node.as_deref(), it.program.as_deref());
+                        it.id != FindingId::ManifestMissing
+                            || subject != (Some(name.as_str()), Some(component.name()))
+                    });
+                    let message = format!(
+                        "{name}: {path} does not exist or is empty; its version from before the last \
+                         upgrade is {source}"
+                    );
+                    Finding::new(FindingId::ManifestMissing, message).with_danger(Danger::Critical)
+                } else {
+                    let message = format!(
+                        "{name}: kubeadm upgrade has dropped --{} from {path}, as {source} shows",
+                        substitute.flags.join(" and --")
+                    );
+                    Finding::new(FindingId::FlagsDropped, message)
+                };
+                let finding = finding.on(name.as_str()).about(component.name());
+                self.add(finding.with_request(Request::repair_of(name)));
+            }
+        }
+    }
+
+    /// Masters that have none of the keys use CAs that somebody else keeps.
+    pub(super) fn add_lost_ca_keys(&mut self, inventory: &Inventory, spec: &ClusterSpec) {
+        let masters = TriedNode::all(inventory).filter(|it| !it.member.is_worker());
+        let keys = Vec::from_iter(masters.flat_map(|it| &it.health.ca_keys));
+        let is_tried = |name| {
+            inventory
+                .host(name)
+                .is_some_and(|it| it.health.known().is_some())
+        };
+        let is_anywhere = |key| keys.iter().any(|(path, is_there)| path == key && *is_there);
+        let has_main_key = keys.first().is_some_and(|(key, _)| is_anywhere(key));
+        if !has_main_key || !spec.control_planes().all(|it| is_tried(&it.name)) {
+            return;
+        }
+        // The operator may have taken the key of etcd's CA off the hosts, and named it in pki.ca.
+        let is_kept =
+            |key: &Path| inventory.signing_key.known().is_some() && key.ends_with("etcd/ca.key");
+        let lost = keys
+            .iter()
+            .map(|(key, _)| key)
+            .filter(|key| !is_anywhere(key) && !is_kept(key));
+        for key in BTreeSet::from_iter(lost) {
+            let key = key.display();
+            let message =
+                format!("no master has {key}, so the certificates of that CA can't be renewed");
+            let fix = advice!(
+                "put it back on each master with mode 0600, from your own copy or from a backup: {}",
+                SnapshotRequest::Extract
+            );
+            self.add(Finding::new(FindingId::CaKeyLost, message).with_fix(fix));
+        }
+    }
+
     /// Adds one finding for each node and each kind of remedy. It replaces a finding about lost files,
     /// which knows only of those that are missing.
     pub(super) fn add_damaged_files(&mut self, inventory: &Inventory, spec: &ClusterSpec) {

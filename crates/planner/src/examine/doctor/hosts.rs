@@ -56,6 +56,12 @@ fn renamed_kubelet(host: &HostFacts, inventory: &Inventory) -> Option<Finding> {
     )
 }
 
+fn runs_pod(inventory: &Inventory, name: &NodeName) -> bool {
+    inventory.host(name).is_some_and(|host| {
+        host.process.known().is_some() && host.setup.known().is_some_and(|it| it.unit.is_none())
+    })
+}
+
 fn has_services(inventory: &Inventory, name: &NodeName) -> bool {
     let health = inventory.host(name).and_then(|host| host.health.known());
     health.is_some_and(|it| it.has_systemd && it.has_joined)
@@ -143,6 +149,11 @@ impl Examination {
                 {
                     continue;
                 }
+                // `node check` knows runtimes by their sockets, but a pod that runs proves any.
+                (_, Rule::NoRuntime) if runs_pod(inventory, &found.location) => continue,
+                // Only `doctor` times the disks and resolves the names, and its verdict must be that
+                // of `status`. What these faults break has findings of its own.
+                (Severity::Error, Rule::SlowDisk | Rule::NameDiffers) => Notice,
                 (Severity::Error, _) => Warning,
                 // A kubeadm cluster works without names for its nodes, and most have none.
                 (_, Rule::NameDiffers) => continue,
@@ -215,7 +226,10 @@ impl Examination {
             {
                 Some(Access::LoginFailed { what, fix }) => {
                     let is_unready = |it: &Finding| {
-                        it.id == FindingId::WorkerNotReady && it.node.as_deref() == Some(name)
+                        matches!(
+                            it.id,
+                            FindingId::WorkerNotReady | FindingId::NodeLeaseLapsed
+                        ) && it.node.as_deref() == Some(name)
                     };
                     let mut finding = failed_login(member, what, is_etcd_down).with_fix(fix);
                     if self.findings.iter().any(is_unready) {

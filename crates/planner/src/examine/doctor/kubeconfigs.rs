@@ -23,7 +23,7 @@ impl Examination {
 
 /// Returns the finding for a kubeconfig that the operator has named, and that has expired. The
 /// collector has not used it, because every apiserver would seem to be broken.
-pub fn expired_kubeconfig(inventory: &Inventory) -> Option<Finding> {
+fn expired_kubeconfig(inventory: &Inventory) -> Option<Finding> {
     let now = inventory.collected_at;
     let mut kubeconfigs = inventory.operator.kubeconfigs.iter();
     let named = kubeconfigs.find(|kubeconfig| kubeconfig.is_named)?;

@@ -24,6 +24,15 @@ const ABOUT_FIRST_START: [ManifestRule; 11] = [
     ManifestRule::NewOnJoin,
 ];
 
+/// These rules warn of what a file might lead to, and object to what kubeadm and etcdha write. In a
+/// cluster that answers, the findings `quota-nearly-full`, `apiserver-etcd` and `learner` say whether it
+/// does.
+const JUDGED_BY_RESULT: [ManifestRule; 3] = [
+    ManifestRule::QuotaDefault,
+    ManifestRule::LocalMemberOnly,
+    ManifestRule::StartupKillsLearner,
+];
+
 /// Returns the id of each rule that applies, with its danger in this cluster.
 fn dangers(inventory: &Inventory) -> impl Iterator<Item = (FindingId, Danger)> {
     let of_manifests = ManifestRule::ALL.iter().filter_map(|&rule| {
@@ -31,6 +40,9 @@ fn dangers(inventory: &Inventory) -> impl Iterator<Item = (FindingId, Danger)> {
         let danger = match rule.severity() {
             // This rule counts the members in `--initial-cluster`, and the member list knows better.
             _ if is_outdated && rule == ManifestRule::EvenMembers => return None,
+            _ if inventory.etcd.known().is_some() && JUDGED_BY_RESULT.contains(&rule) => {
+                return None;
+            }
             Severity::Error if !is_outdated => Danger::Warning,
             _ => Danger::Notice,
         };

@@ -1,12 +1,13 @@
-//! `doctor` and `exporter`: applies every rule to an inventory, and ranks what they find.
+//! `status`, `doctor` and `exporter`: applies every rule to an inventory, and ranks what they find.
 //!
 //! Invariant: a fact that could not be read is a finding, and keeps no other rule from being applied.
 //!
-//! The rules are those of `status`, `certs check`, `node check` and `lint`, and its own for quotas,
+//! The rules are those of the overview, `certs check`, `node check` and `lint`, and its own for quotas,
 //! backups and leftovers. Text, JSON, HTML and metrics are renderings of one `Examination`. The rules
 //! of the offline checkers have their own type, with positions in files, and are converted here.
 
 mod applied;
+mod data;
 mod files;
 mod findings;
 mod hosts;
@@ -20,8 +21,10 @@ mod repairs;
 mod requests;
 mod retired_cas;
 mod settings;
+mod short_view;
 #[cfg(test)]
 mod tests;
+mod trials;
 
 use std::collections::BTreeMap;
 
@@ -31,10 +34,10 @@ use jiff::Timestamp;
 
 use super::overview::Overview;
 use super::{advice, drift};
-use crate::findings::{Danger, Finding, FindingId, grouped};
+use crate::findings::{Danger, Finding, FindingId, grouped, repeated_by};
 
-pub use kubeconfigs::expired_kubeconfig;
-pub use repairs::Repair;
+pub use repairs::{Attempt, Repair};
+pub use retired_cas::findings as findings_about_retired_cas;
 
 /// All that is known about a cluster at one time.
 #[derive(Default)]
@@ -67,6 +70,7 @@ impl Examination {
     pub fn needs() -> Vec<Part> {
         let own = [
             Part::V2Keys,
+            Part::SameData,
             Part::DataDirectories,
             Part::Diagnoses,
             Part::Leftovers,
@@ -108,6 +112,10 @@ impl Examination {
         found.findings.extend(drift::not_compared(inventory));
         found.add_damaged_files(inventory, spec);
         found.add_programs(inventory, spec);
+        found.add_supplied_manifests(inventory);
+        found.add_lost_ca_keys(inventory, spec);
+        found.add_trials(inventory);
+        found.findings.extend(data::findings(inventory, spec));
         found.add_lint(inventory);
         found.add_unreached_hosts(inventory, spec);
         found.add_host_check(inventory);
@@ -138,7 +146,9 @@ impl Examination {
 
     fn ignore(&mut self, ids: &[FindingId]) {
         let before = self.findings.len();
-        self.findings.retain(|finding| !ids.contains(&finding.id));
+        let is_ignored =
+            |id| ids.contains(&id) || repeated_by(id).is_some_and(|it| ids.contains(&it));
+        self.findings.retain(|finding| !is_ignored(finding.id));
         self.ignored = before - self.findings.len();
     }
 

@@ -1,11 +1,12 @@
 //! The rules of `doctor` for the services and processes of a node, its disks, and its membership.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use etcdha_formats::datadir::member_id;
 use etcdha_inventory::Inventory;
 use etcdha_inventory::matching::is_listed_as;
-use etcdha_inventory::programs::{Service, ServiceRole, ServiceState};
+use etcdha_inventory::programs::{CONTAINERD_DATABASE, Service, ServiceRole, ServiceState};
 use etcdha_model::{ClusterSpec, MemberId, Role, bytes};
 use jiff::Timestamp;
 
@@ -15,6 +16,7 @@ use crate::Request;
 use crate::damage::TriedNode;
 use crate::damage::programs::{ensure_harmless_start, stuck_components, unless_written};
 use crate::examine::diagnose::SEGMENT_BYTES;
+use crate::examine::quoted_error::action_for;
 use crate::findings::{Finding, FindingId, Fix, Layer};
 use crate::request::{AddRequest, RemoveRequest, WorkflowRequest};
 
@@ -72,8 +74,15 @@ fn of_service(inventory: &Inventory, node: TriedNode<'_>, service: &Service) -> 
         .with_fix(repair),
         ServiceState::Exits { message, culprit } => {
             let action = match culprit {
+                // It records which images and containers the host has, and nothing of the cluster.
+                Some(file) if file == Path::new(CONTAINERD_DATABASE) => format!(
+                    "{CONTAINERD_DATABASE}, containerd's own database, is damaged. On {name}, rename \
+                     /var/lib/containerd and reboot; the host then needs its images again"
+                ),
                 Some(file) => format!("on {name}, correct that in {}", file.display()),
-                None => format!("on {name}, correct that; more is in journalctl -u {unit}"),
+                None => action_for(name, message).unwrap_or_else(|| {
+                    format!("on {name}, correct that; more is in journalctl -u {unit}")
+                }),
             };
             Finding::new(
                 FindingId::ServiceExits,

@@ -28,7 +28,18 @@ pub struct Repair<'a> {
     pub commands: Vec<Command>,
 }
 
+/// What identifies a repair, so that it is tried only once.
+pub type Attempt = (FindingId, Option<String>, Vec<Command>);
+
 impl Repair<'_> {
+    pub fn attempt(&self) -> Attempt {
+        (
+            self.cause.id,
+            self.cause.node.clone(),
+            self.commands.clone(),
+        )
+    }
+
     /// Returns true if the cause may go away by itself shortly after another repair.
     pub fn may_be_passing(&self) -> bool {
         may_be_passing(self.cause)
@@ -56,6 +67,31 @@ impl Examination {
         candidates
             .filter_map(|it| self.reason_to_withhold(&it, inventory).map(|why| (it, why)))
             .collect()
+    }
+
+    /// Replaces the advice whose commands have just run, where the finding has outlasted them.
+    pub fn withdraw_advice(&mut self, tried: &[Attempt]) {
+        for finding in &mut self.findings {
+            let Some(fix) = finding.fix.as_ref().filter(|it| it.action.is_none()) else {
+                continue;
+            };
+            // Findings about other programs of the node have the same repair.
+            let mut attempts = tried.iter().filter(|(_, node, _)| *node == finding.node);
+            let Some((.., commands)) = attempts.find(|(.., commands)| fix.commands().eq(commands))
+            else {
+                continue;
+            };
+            let instead = match (&fix.alternative, &finding.node) {
+                (Some(alternative), _) => alternative.clone(),
+                (None, Some(node)) => format!(
+                    "on {node}, look for the cause in journalctl -b -u kubelet -u containerd -u etcd \
+                     and in /var/log/pods"
+                ),
+                (None, None) => "its output above may say why".to_owned(),
+            };
+            tracing::info!(finding = %finding.id, ?commands, "this advice was followed in vain");
+            finding.fix = Some(format!("the repair above has not helped; {instead}").into());
+        }
     }
 
     fn candidates(&self, inventory: &Inventory, has_backup: bool) -> Vec<Repair<'_>> {

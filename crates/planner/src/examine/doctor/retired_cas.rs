@@ -7,7 +7,8 @@ use crate::Request;
 use crate::findings::{Finding, FindingId};
 use crate::request::CertificateRequest;
 
-pub(super) fn findings(inventory: &Inventory) -> Vec<Finding> {
+/// `certs check` shows these too.
+pub fn findings(inventory: &Inventory) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(why) = inventory.retired_cas.failure() {
         findings.push(Finding::new(

@@ -45,6 +45,22 @@ fn an_ignored_finding_is_counted_and_no_longer_decides_the_verdict() {
 }
 
 #[test]
+fn the_rules_of_lint_that_repeat_an_ignored_finding_are_ignored_with_it() {
+    use etcdha_manifest::lint::Rule::{ClientHttp, ForceNewCluster};
+
+    let ids = [ClientHttp, ForceNewCluster].map(FindingId::ManifestRule);
+    let mut found = Examination {
+        findings: ids.map(|id| Finding::new(id, "something")).into(),
+        ..Examination::default()
+    };
+    found.ignore(&[FindingId::PlainHttp]);
+    assert_eq!(
+        Vec::from_iter(found.findings.iter().map(|it| it.id)),
+        ids[1..]
+    );
+}
+
+#[test]
 fn a_repair_waits_for_a_server_to_load_its_new_certificate() {
     use etcdha_pki::check::Rule::{KeyMismatch, ServedDiffers};
 
@@ -431,4 +447,59 @@ proptest! {
             prop_assert!(metrics::render(&found).contains("etcdha_findings"));
         }
     }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(60))]
+
+    #[test]
+    fn status_has_a_problem_for_each_urgent_finding_of_doctor(shape in shapes()) {
+        let found = examine(&shape.inventory());
+        let urgent = found.in_order().into_iter().filter(|it| it.danger != Danger::Notice);
+        let urgent = Vec::from_iter(urgent.map(|it| it.message.clone()));
+        if let Some(short) = found.into_short_view() {
+            let problems = short.cluster.problems.into_iter();
+            prop_assert_eq!(Vec::from_iter(problems.map(|it| it.message)), urgent);
+        }
+    }
+}
+
+#[test]
+fn advice_that_was_followed_in_vain_is_not_given_again() {
+    let on = |node: &str| {
+        let finding = Finding::new(FindingId::ComponentNotRunning, "it does not run").on(node);
+        finding.with_request(Request::repair_of(&node.parse().unwrap()))
+    };
+    let mut found = Examination {
+        findings: vec![on("m1"), on("m2")],
+        ..Examination::default()
+    };
+    let first = found.repairs(&healthy(), false)[0].attempt();
+    found.withdraw_advice(&[first]);
+    let left = Vec::from_iter(found.findings.iter().filter_map(Finding::advice));
+    assert!(
+        left[0].starts_with("the repair above has not helped; on m1"),
+        "{left:?}"
+    );
+    assert_eq!(left[1], "etcdha node repair m2");
+}
+
+#[test]
+fn members_with_different_data_are_critical_and_left_to_a_person() {
+    let mut inventory = healthy();
+    let advice = |inventory: &Inventory| {
+        let found = examine(inventory);
+        assert!(found.repairs(inventory, true).is_empty());
+        let first = found.in_order()[0].clone();
+        assert_eq!(
+            (first.id, first.danger),
+            (FindingId::DataDiffers, Danger::Critical)
+        );
+        first.advice().unwrap()
+    };
+    let ids = [1, 2, 3].map(MemberId);
+    inventory.etcd_details.data_groups = Fact::Known(vec![ids[..2].to_vec(), ids[2..].to_vec()]);
+    assert!(advice(&inventory).ends_with("etcdha member replace m3"));
+    inventory.etcd_details.data_groups = Fact::Known(ids.map(|id| vec![id]).into());
+    assert!(advice(&inventory).starts_with("save the data of each"));
 }

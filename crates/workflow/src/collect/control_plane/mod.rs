@@ -3,6 +3,7 @@
 mod dependents;
 mod probe;
 mod returned;
+mod trials;
 
 pub(crate) use self::dependents::{daemons_pinned_to, pinned_workloads};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,9 @@ use std::time::Duration;
 
 use etcdha_balancer::controller::fetch_status;
 use etcdha_balancer::controller::report::ControllerReport;
-use etcdha_clients::apiserver::{ApiAccess, ApiError, config_map_entry, list_nodes};
+use etcdha_clients::apiserver::{
+    ApiAccess, ApiError, config_map_entry, list_nodes, with_usual_reads,
+};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::probe::{ConnectResult, ProbeRequest};
@@ -30,7 +33,7 @@ use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeNa
 use etcdha_pki::inspect::{CertificateFacts, covers};
 use etcdha_planner::commands::apply::facts::named_server;
 use etcdha_planner::frontend_files::{HEALTH, config_path};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{OptionFuture, join_all, try_join_all};
 use jiff::Timestamp;
 
 use super::Collector;
@@ -120,26 +123,16 @@ async fn observe(
         .map(|(member, row)| master(spec, member, row, apiservers))
         .collect();
     add_stopped_proxies(spec, &mut facts);
-    // With one master the answer is known, and no worker needs a login for it.
-    if masters.len() > 1 {
+    // With one master it is known that it must not die, and no worker needs a login for that.
+    let has_several = masters.len() > 1;
+    if has_several || (tries_all_nodes && objects.access.is_some()) {
         let nodes = log_in(spec, &mut facts);
-        if let Some(access) = &objects.access {
-            let probing = probe::behaviour(spec, access, &facts.masters, &objects.nodes, &nodes);
-            facts.behaviour = Some(Box::pin(probing).await);
+        let probing = add_probes(spec, &objects, &nodes, tries_all_nodes, &mut facts);
+        with_usual_reads(Box::pin(probing)).await;
+        if has_several {
+            add_nodes(&nodes, timeout, &mut facts).await;
+            facts.only_holder = only_holder(spec, &nodes, &facts);
         }
-        add_nodes(&nodes, timeout, &mut facts).await;
-        facts.only_holder = only_holder(spec, &nodes, &facts);
-    } else if let Some(access) = objects.access.as_ref().filter(|_| tries_all_nodes) {
-        let nodes = log_in(spec, &mut facts);
-        facts.behaviour = Some(
-            Box::pin(probe::of_single_master(
-                spec,
-                access,
-                &objects.nodes,
-                &nodes,
-            ))
-            .await,
-        );
     }
     let declared = spec.control_plane_endpoint();
     let endpoints = facts.endpoints().chain(&declared);
@@ -165,6 +158,30 @@ async fn observe(
     }
     facts.returned_masters = returned;
     Some(facts)
+}
+
+async fn add_probes(
+    spec: &Cluster,
+    objects: &Objects,
+    nodes: &[Node],
+    makes_trials: bool,
+    facts: &mut ControlPlaneFacts,
+) {
+    let Some(access) = &objects.access else {
+        return;
+    };
+    let (masters, listed) = (&facts.masters, &objects.nodes);
+    let behaviour = async {
+        match &masters[..] {
+            [only] => probe::of_single_master(spec, access, only, listed, nodes).await,
+            _ => probe::behaviour(spec, access, masters, listed, nodes).await,
+        }
+    };
+    let registered = facts.registered.as_deref().unwrap_or_default();
+    let joined = Vec::from_iter(nodes.iter().filter(|it| registered.contains(&it.name)));
+    let trials = makes_trials.then(|| trials::make(access, masters, &objects.config_maps, &joined));
+    let (behaviour, trials) = tokio::join!(behaviour, OptionFuture::from(trials));
+    (facts.behaviour, facts.trials) = (Some(behaviour), trials);
 }
 
 /// Compares the cluster file with the Nodes.
@@ -381,14 +398,17 @@ async fn add_nodes(nodes: &[Node], timeout: Duration, facts: &mut ControlPlaneFa
             (component.name.to_owned(), health.await)
         });
         let (found, health) = tokio::join!(with_controller(node, found, timeout), join_all(health));
-        Ok::<_, String>(NodeFacts {
-            components: health.into_iter().collect(),
-            ..found?
-        })
+        let (mut found, drained) = found?;
+        found.components = health.into_iter().collect();
+        Ok::<_, String>((found, drained))
     });
     for node in join_all(asked).await {
         match node {
-            Ok(node) => facts.nodes.push(node),
+            Ok((node, drained)) => {
+                let drained = drained.into_iter().map(|it| (it, node.name.clone()));
+                facts.drained.extend(drained);
+                facts.nodes.push(node);
+            }
             Err(why) => add_unchecked(facts, &why),
         }
     }
@@ -465,15 +485,15 @@ fn read_node(
     }))
 }
 
-/// Adds what the front end's controller reports.
+/// Adds what the front end's controller reports, and returns the servers that were drained by hand.
 async fn with_controller(
     node: &Node,
     mut facts: NodeFacts,
     timeout: Duration,
-) -> Result<NodeFacts, String> {
+) -> Result<(NodeFacts, Vec<String>), String> {
     let hosts = Hosts::as_seen_from(&node.host).filter(|_| !facts.frontend.is_empty());
     let Some(hosts) = hosts else {
-        return Ok(facts);
+        return Ok((facts, Vec::new()));
     };
     let report = fetch_status(&hosts, HEALTH, timeout).await;
     if report.is_none() {
@@ -484,7 +504,9 @@ async fn with_controller(
     for (address, state) in &mut facts.frontend {
         *state = balancing(report.as_ref(), *address);
     }
-    Ok(facts)
+    let services = report.into_iter().flat_map(|it| it.services);
+    let drained = services.flat_map(|it| it.servers).filter(|it| it.by_hand);
+    Ok((facts, drained.map(|it| it.address).collect()))
 }
 
 fn balancing(report: Option<&ControllerReport>, address: SocketAddr) -> Balancing {
@@ -497,6 +519,9 @@ fn balancing(report: Option<&ControllerReport>, address: SocketAddr) -> Balancin
     };
     if let Some(why) = report.kernel_error.as_ref().or(service.blocked.as_ref()) {
         return Balancing::Broken(why.clone());
+    }
+    if let Some(why) = &report.config.error {
+        return Balancing::Broken(format!("its controller can't load its file: {why}"));
     }
     let ready = service
         .servers

@@ -21,11 +21,11 @@ use serde_json::Value;
 use super::dependents::pinned_daemons;
 use crate::Cluster;
 
-/// Each apiserver is tried with the kubelets of all masters and of this many other Nodes.
+/// Besides the nodes of the cluster file, each apiserver is tried with this many other kubelets.
 const OTHER_KUBELETS: usize = 3;
 
-/// How many nodes' kube-proxies are asked at a time.
-const PARALLEL: usize = 32;
+/// How many nodes are asked at a time.
+pub(super) const PARALLEL: usize = 32;
 
 /// Probes the apiservers and the kube-proxies, and reads where DNS and other pods can run. `nodes`
 /// are the hosts that can be reached.
@@ -57,15 +57,21 @@ pub(super) async fn behaviour(
     found
 }
 
-/// Probes only the kube-proxies, because nothing could take over from the master.
+/// Leaves out what only shows whether another master could take over.
 pub(super) async fn of_single_master(
     spec: &Cluster,
     access: &ApiAccess,
+    master: &Master,
     listed: &[ListedNode],
     nodes: &[Node],
 ) -> Behaviour {
     let mut found = with_members(spec, listed);
-    let proxies = kube_proxies(access, &found, nodes).await;
+    let kubelets = kubelets_to_try(&found, std::slice::from_ref(master), listed, nodes);
+    let (apiserver, proxies) = tokio::join!(
+        probe_apiserver(access, master, &kubelets),
+        kube_proxies(access, &found, nodes),
+    );
+    found.apiservers = vec![apiserver];
     (found.kube_proxies, found.missing_proxies) =
         keep(&mut found, "kube-proxy", proxies).unwrap_or_default();
     found
@@ -106,13 +112,14 @@ fn kubelets_to_try<'a>(
     let mut others = Vec::new();
     for node in listed {
         let Some(member) = found.members.get(&node.name) else {
+            others.extend(node.is_ready.then_some(node.name.as_str()));
             continue;
         };
         // A Node stays ready for most of a minute after its host has died.
         let is_up = node.is_ready && nodes.iter().any(|host| host.name == *member);
         match masters.iter().find(|master| master.name == *member) {
             Some(master) if is_up || master.is_ready => own.push(node.name.as_str()),
-            None if is_up => others.push(node.name.as_str()),
+            None if is_up => own.push(node.name.as_str()),
             _ => {}
         }
     }
@@ -120,19 +127,25 @@ fn kubelets_to_try<'a>(
     own
 }
 
+/// Returns the way to one master's own apiserver.
+pub(super) fn through(access: &ApiAccess, master: &Master) -> ApiAccess {
+    ApiAccess {
+        url: ApiserverUrl::https(Host::Ip(master.server.ip()), master.server.port()),
+        ..access.clone()
+    }
+}
+
 async fn probe_apiserver(
     access: &ApiAccess,
     master: &Master,
     kubelets: &[&str],
 ) -> ApiserverProbes {
-    let access = ApiAccess {
-        url: ApiserverUrl::https(Host::Ip(master.server.ip()), master.server.port()),
-        ..access.clone()
-    };
-    let through = kubelets
+    let access = through(access, master);
+    let requests = kubelets
         .iter()
         .map(async |node| ((*node).to_owned(), reaches_kubelet(&access, node).await));
-    let (secrets, kubelets) = tokio::join!(reads_secrets(&access), join_all(through));
+    let requests = stream::iter(requests).buffered(PARALLEL).collect();
+    let (secrets, kubelets) = tokio::join!(reads_secrets(&access), requests);
     ApiserverProbes {
         master: master.name.clone(),
         secrets,

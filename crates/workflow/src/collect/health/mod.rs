@@ -6,6 +6,7 @@ mod contents;
 mod files;
 mod requests;
 mod services;
+mod substitutes;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
@@ -102,15 +103,18 @@ impl Collector<'_> {
     fn health_of(&self, spec: &Cluster, member: &MemberSpec) -> Result<NodeHealth, FileError> {
         let subject = Subject::of(spec, member, self.sources.kubeconfig.is_none())?;
         let services = services::observe(&subject)?;
+        let (files, ca_keys) = files::observe(&subject, &services)?;
         let mut health = NodeHealth {
             has_joined: subject.has_joined,
             has_systemd: subject.has_systemd,
-            files: files::observe(&subject, &services)?,
+            files,
+            ca_keys,
             frozen: services::frozen(&subject)?,
             services,
             ..NodeHealth::default()
         };
         if subject.has_joined {
+            health.substitutes = substitutes::observe(&subject, &health.files)?;
             health.free_bytes = Some(subject.node.free_bytes(KUBELET_CONFIG.as_ref())?);
             let apiservers = subject.node.processes(APISERVER)?.into_iter();
             health.apiservers = apiservers.map(|it| (it.pid, it.started)).collect();

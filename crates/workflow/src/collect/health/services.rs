@@ -9,7 +9,9 @@ use etcdha_host::processes;
 use etcdha_host::systemd::{self, LoadedUnit};
 use etcdha_inventory::Schedule;
 use etcdha_inventory::backup_files::KUBELET_CONFIG;
-use etcdha_inventory::programs::{FrozenProcess, KUBELET, Service, ServiceRole, ServiceState};
+use etcdha_inventory::programs::{
+    CONTAINERD_DATABASE, FrozenProcess, KUBELET, Service, ServiceRole, ServiceState,
+};
 use etcdha_manifest::frontend_job;
 use etcdha_manifest::kubeadm::component::Component;
 
@@ -155,6 +157,13 @@ fn state_of(node: &Node, unit: &LoadedUnit) -> Result<ServiceState, FileError> {
 fn culprit(node: &Node, unit: &str, message: &str) -> Result<Option<PathBuf>, FileError> {
     if message.contains("unknown service runtime.") {
         return Ok(Some(CONTAINERD_CONFIG.into()));
+    }
+    // These are errors of the library bbolt, which does not name its file.
+    let is_of_database = ["freelist", "freepages", "invalid database", "page "]
+        .iter()
+        .any(|it| message.contains(it));
+    if name_of(unit) == "containerd" && is_of_database {
+        return Ok(Some(CONTAINERD_DATABASE.into()));
     }
     if message.contains("failed to validate kubelet configuration") {
         return Ok(Some(KUBELET_CONFIG.into()));

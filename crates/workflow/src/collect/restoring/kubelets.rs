@@ -7,6 +7,7 @@ use etcdha_clients::apiserver::list_nodes;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::node_names;
 use etcdha_host::{parallel_map, stat, systemd};
+use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::restoring::{InspectedSnapshot, ObservedKubelet, Registration};
 use etcdha_model::MemberSpec;
 use etcdha_model::kubernetes::ListedNode;
@@ -15,33 +16,51 @@ use etcdha_steps::KUBELET_CONF;
 use super::ClusterRestoreRequest;
 use super::snapshot::snapshot_file;
 use crate::apiserver::api::Api;
-use crate::hosts::{identity, kubelet};
+use crate::hosts::{identity, kubelet, stored_kubernetes};
 
-/// Returns the kubelets of the nodes that have joined the cluster. It logs in only to those hosts
-/// whose names the snapshot lacks.
+/// Returns the kubelets of the file's nodes that have joined the cluster, and the names of the other
+/// Nodes that the snapshot lacks. It logs in only to those hosts whose names the snapshot lacks.
 pub(super) async fn observe(
     request: &ClusterRestoreRequest,
     snapshot: &InspectedSnapshot,
     timeout: Duration,
-) -> Vec<ObservedKubelet> {
-    let nodes = request.spec.control_planes().chain(request.spec.workers());
+) -> (Vec<ObservedKubelet>, Vec<String>) {
+    let spec = &request.spec;
+    let nodes = spec.control_planes().chain(spec.workers());
     let nodes = Vec::from_iter(nodes.filter(|node| !request.is_left_out(&node.name)));
-    if nodes.is_empty() {
-        return Vec::new();
-    }
-    let Some(names) = names_in(request, snapshot) else {
-        return Vec::new();
+    let Some(names) = (!nodes.is_empty())
+        .then(|| names_in(request, snapshot))
+        .flatten()
+    else {
+        return Default::default();
     };
     let kubelets = parallel_map(nodes, |member| observe_one(request, member, &names));
     let mut kubelets = Vec::from_iter(kubelets.into_iter().flatten());
-    let is_missing = |it: &ObservedKubelet| matches!(it.registration, Registration::Missing(_));
-    if kubelets.iter().any(is_missing) {
-        let listed = present_nodes(request, timeout).await.unwrap_or_default();
-        for kubelet in &mut kubelets {
-            kubelet.has_node_now = listed.iter().any(|node| node.name == kubelet.node);
-        }
+    let listed = present_nodes(request, timeout).await;
+    for kubelet in &mut kubelets {
+        kubelet.has_node_now = listed
+            .iter()
+            .flatten()
+            .any(|node| node.name == kubelet.node);
     }
-    kubelets
+    // While the API is down, a member's database still has the Nodes.
+    let present = listed.or_else(|| Some(stored_kubernetes::read(spec)?.nodes));
+    let is_later = |node: &ListedNode| {
+        !names.contains(&node.name)
+            && kubelets.iter().all(|it| it.node != node.name)
+            && !spec
+                .members
+                .iter()
+                .chain(&spec.absent)
+                .any(|it| is_node_of(it, node))
+            && !node
+                .name
+                .parse()
+                .is_ok_and(|name| request.is_left_out(&name))
+    };
+    let later = present.into_iter().flatten().filter(is_later);
+    let later = later.map(|node| node.name).collect();
+    (kubelets, later)
 }
 
 async fn present_nodes(

@@ -132,6 +132,7 @@ pub async fn observe(
     let rotated_master =
         retired::rotated_master(&request.spec, apiservers.iter().map(|found| &found.name));
     let can_ask = rotated_master.is_some() && apiservers.iter().any(|found| found.ready.is_ok());
+    let (kubelets, later_nodes) = kubelets::observe(request, &snapshot, access.timeout).await;
     Ok(Restoring {
         rotated_master,
         has_retired_ca: can_ask
@@ -139,7 +140,8 @@ pub async fn observe(
         kubeadm_lacks_state: kubeadm_lacks_state(request, &apiservers, access).await,
         undeclared: undeclared?,
         stored_values: snapshot::stored_values(request, &snapshot, &apiservers)?,
-        kubelets: kubelets::observe(request, &snapshot, access.timeout).await,
+        kubelets,
+        later_nodes,
         snapshot,
         origin,
         members,

@@ -3,7 +3,7 @@
 //! A kubelet registers its Node only when it starts. If a restore takes that Node away, the kubelet
 //! stops all its pods and stays outside the cluster until it is restarted.
 
-use etcdha_inventory::restoring::{ObservedKubelet, Registration};
+use etcdha_inventory::restoring::{ObservedKubelet, Registration, Restoring};
 use etcdha_model::some_of;
 use etcdha_steps::{Action, RestartProgram, Starter, Step, WaitLease};
 
@@ -45,8 +45,14 @@ pub(super) fn steps<'a>(
     steps
 }
 
+/// Returns the Nodes whose kubelets must report before the restore is complete.
+pub(super) fn awaited_nodes(observed: &Restoring) -> Vec<String> {
+    let declared = observed.kubelets.iter().map(|it| &it.node);
+    declared.chain(&observed.later_nodes).cloned().collect()
+}
+
 /// Returns what the plan says about these nodes.
-pub(super) fn notes(kubelets: &[ObservedKubelet]) -> Vec<String> {
+pub(super) fn notes(kubelets: &[ObservedKubelet], later_nodes: &[String]) -> Vec<String> {
     let names = |is_wanted: fn(&Registration) -> bool| {
         let wanted = kubelets.iter().filter(|it| is_wanted(&it.registration));
         Some(some_of(wanted.map(|it| it.name.as_str()))).filter(|names| !names.is_empty())
@@ -63,5 +69,17 @@ pub(super) fn notes(kubelets: &[ObservedKubelet]) -> Vec<String> {
              the restore, restart the kubelet on each such host, for example with: systemctl restart kubelet"
         )
     });
-    missing.into_iter().chain(unknown).collect()
+    let undeclared = (!later_nodes.is_empty()).then(|| {
+        format!(
+            "The snapshot has no Node named {}, which the cluster file lacks too. Add each such host \
+             with ssh: and roles: [worker] first, or restart its kubelet after the restore: systemctl \
+             restart kubelet",
+            later_nodes.join(", ")
+        )
+    });
+    missing
+        .into_iter()
+        .chain(unknown)
+        .chain(undeclared)
+        .collect()
 }

@@ -109,7 +109,7 @@ pub fn plan(
         comparison.ensure_other_state()?;
         preflight::check_running_cluster(request, observed, &ids, revisions, &comparison)?;
         notes.extend(comparison.ensure_own_data()?);
-        notes.extend(kubelets::notes(&observed.kubelets));
+        notes.extend(kubelets::notes(&observed.kubelets, &observed.later_nodes));
         notes.extend(retired_cas::note(observed));
         ensure_free_space(request, observed, snapshot, &stages)?;
         ensure_backup_path_free(observed, &stages, &ids)?;
@@ -138,7 +138,7 @@ pub fn plan(
         },
         old_data_dirs: old_data_dirs(observed),
         dropped_v2_keys: observed.dropped_v2_keys(cluster.cluster_id),
-        nodes: Vec::from_iter(observed.kubelets.iter().map(|it| it.node.clone())),
+        nodes: kubelets::awaited_nodes(observed),
         verified_at: verified_at(observed, cluster.cluster_id),
         cluster,
     })

@@ -173,6 +173,7 @@ pub(crate) fn observed(request: &ClusterRestore) -> Restoring {
         members: members.iter().map(|spec| member(spec)).collect(),
         apiservers: members.iter().map(|spec| apiserver(spec)).collect(),
         kubelets: Vec::new(),
+        later_nodes: Vec::new(),
         running: Vec::new(),
         unreadable: Vec::new(),
         user: None,

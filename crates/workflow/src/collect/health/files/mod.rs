@@ -9,7 +9,7 @@ mod own_services;
 mod tests;
 
 use std::convert::Infallible;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use etcdha_clients::apiserver::Kubeconfig;
 use etcdha_host::files::{self, FileError};
@@ -39,11 +39,14 @@ struct Listing<'a> {
     authorities: Vec<CertificateFacts>,
 }
 
+/// The key of each CA, and whether the node has it.
+type CaKeys = Vec<(PathBuf, bool)>;
+
 /// A file that several programs read is listed for the first of them.
 pub(super) fn observe(
     subject: &Subject<'_>,
     services: &[Service],
-) -> Result<Vec<NeededFile>, FileError> {
+) -> Result<(Vec<NeededFile>, CaKeys), FileError> {
     let directory = subject.spec.pki.kubernetes_dir();
     let needed = needed_files::read(&subject.node, subject.setup.as_ref(), &directory)?;
     let mut listing = Listing {
@@ -88,7 +91,8 @@ pub(super) fn observe(
         // Such a file may be anywhere, and must not keep the node's own ones from being examined.
         if_readable(listing.add_needed(file))?;
     }
-    Ok(listing.files)
+    let ca_keys = listing.ca_keys()?;
+    Ok((listing.files, ca_keys))
 }
 
 impl Listing<'_> {

@@ -50,3 +50,17 @@ fn a_repeated_restore_restarts_only_those_that_still_have_no_node() {
     let lines = step_lines(&plan(&request, &observed).unwrap());
     assert_eq!(lines.last().unwrap(), STEPS[2]);
 }
+
+#[test]
+fn a_node_outside_the_cluster_file_is_named_and_awaited() {
+    let request = request();
+    let mut observed = observed(&request);
+    observed.later_nodes = vec!["w9".to_owned()];
+    let planned = plan(&request, &observed).unwrap();
+    let notes = planned.plan.notes.join("\n");
+    assert!(
+        notes.contains("no Node named w9, which the cluster file lacks"),
+        "{notes}"
+    );
+    assert_eq!(planned.nodes, ["w9"]);
+}

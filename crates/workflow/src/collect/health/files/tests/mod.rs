@@ -150,7 +150,7 @@ impl Written {
             state: ServiceState::Runs,
             starts_at_boot: true,
         };
-        let files = super::observe(&subject, &[runtime]).unwrap().into_iter();
+        let files = super::observe(&subject, &[runtime]).unwrap().0.into_iter();
         let damaged = files.filter_map(|NeededFile { path, damage, .. }| Some((path, damage?)));
         damaged.collect()
     }

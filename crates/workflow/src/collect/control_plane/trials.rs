@@ -1,0 +1,175 @@
+//! Tries what the users of a cluster depend on: writes, Leases, the Service `kubernetes`, aggregated
+//! APIs, and what a joining node is told. All trials run in parallel, and none stores anything.
+
+use etcdha_clients::apiserver::{
+    ApiAccess, ApiError, admits, aggregated_apis, answers_anonymously, config_map_entry,
+    kubernetes_service_url, lapsed_node_leases, reaches_aggregated, webhooks_for,
+};
+use etcdha_host::Hosts;
+use etcdha_host::node::Node;
+use etcdha_inventory::control_plane::{ConfigMap, Master};
+use etcdha_inventory::trials::{ApiTrial, JoiningTrial, Results, ServiceTrial, Trials, WriteTrial};
+use etcdha_manifest::kubeadm::server_of;
+use etcdha_model::kubernetes::{ProbeResult, TriedWrite};
+use etcdha_model::{ApiserverUrl, NodeName};
+use etcdha_steps::certificate_file::{chains, pem};
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+
+use super::probe::{PARALLEL, through};
+
+/// `nodes` are the hosts that can be reached, and that have a Node. `maps` are kubeadm's ConfigMaps.
+pub(super) async fn make(
+    access: &ApiAccess,
+    masters: &[Master],
+    maps: &[(ConfigMap, String)],
+    nodes: &[&Node],
+) -> Trials {
+    let ready = masters.iter().filter(|master| master.is_ready);
+    let trying = Trying {
+        access,
+        apiservers: Vec::from_iter(ready.map(|it| (it.name.clone(), through(access, it)))),
+        nodes,
+    };
+    let published = maps.iter().find(|(map, _)| *map == ConfigMap::ClusterInfo);
+    let (writes, apis, leases, service, joining) = tokio::join!(
+        join_all(TriedWrite::ALL.map(|kind| trying.write(kind))),
+        trying.aggregated_apis(),
+        lapsed_node_leases(access),
+        trying.service(),
+        async { trying.joining(&published?.1).await },
+    );
+    let mut trials = Trials {
+        writes,
+        joining,
+        ..Trials::default()
+    };
+    trials.aggregated_apis = keep(&mut trials, "the aggregated APIs", apis);
+    trials.lapsed_nodes = keep(&mut trials, "the Leases of the Nodes", leases);
+    trials.service = keep(&mut trials, "the Service kubernetes", service);
+    trials
+}
+
+/// Returns a result, or records why there is none.
+fn keep<T: Default>(trials: &mut Trials, what: &str, result: Result<T, ApiError>) -> T {
+    result.unwrap_or_else(|error| {
+        let list = match error.status() {
+            Some(401 | 403) => &mut trials.forbidden,
+            _ => &mut trials.unanswered,
+        };
+        list.push(format!("{what}: {error}"));
+        T::default()
+    })
+}
+
+struct Trying<'a> {
+    access: &'a ApiAccess,
+    apiservers: Vec<(NodeName, ApiAccess)>,
+    nodes: &'a [&'a Node],
+}
+
+impl Trying<'_> {
+    async fn through_each(&self, request: impl AsyncFn(&ApiAccess) -> ProbeResult) -> Results {
+        let each = self.apiservers.iter();
+        join_all(each.map(async |(name, access)| (name.clone(), request(access).await))).await
+    }
+
+    async fn write(&self, kind: TriedWrite) -> WriteTrial {
+        let results = self.through_each(async |it| admits(it, kind).await).await;
+        let mut webhooks = Vec::new();
+        if results
+            .iter()
+            .any(|(_, it)| matches!(it, ProbeResult::Failed(_)))
+        {
+            // The failure is reported all the same.
+            webhooks = webhooks_for(self.access, kind).await.unwrap_or_default();
+        }
+        WriteTrial {
+            kind,
+            results,
+            webhooks,
+        }
+    }
+
+    async fn aggregated_apis(&self) -> Result<Vec<ApiTrial>, ApiError> {
+        let apis = aggregated_apis(self.access).await?.into_iter();
+        let trials = apis.map(async |api| {
+            let results = self.through_each(async |it| reaches_aggregated(it, &api).await);
+            ApiTrial {
+                results: results.await,
+                api,
+            }
+        });
+        Ok(join_all(trials).await)
+    }
+
+    /// Connects to the apiserver that has just answered, trusting only this CA.
+    async fn is_verified_by(&self, ca: &str) -> ProbeResult {
+        let mut access = self.access.clone();
+        access.credentials.ca = ca.into();
+        answers_anonymously(&access).await
+    }
+
+    /// Connects from a node, with that node's routes, rules and names. Returns `None` if it can't be
+    /// asked to.
+    async fn connect(&self, node: &Node, url: &ApiserverUrl, ca: &[u8]) -> Option<ProbeResult> {
+        let mut access = ApiAccess {
+            url: url.clone(),
+            hosts: Hosts::as_seen_from(&node.host)?,
+            ..self.access.clone()
+        };
+        access.credentials.ca = ca.to_vec();
+        Some(answers_anonymously(&access).await)
+    }
+
+    async fn service(&self) -> Result<Option<ServiceTrial>, ApiError> {
+        // Each kubelet puts this entry into its pods, and keeps it up to date there.
+        let (url, ca) = tokio::try_join!(
+            kubernetes_service_url(self.access),
+            config_map_entry(self.access, "default", "kube-root-ca.crt", "ca.crt"),
+        )?;
+        let Some((url, ca)) = url.zip(ca) else {
+            return Ok(None);
+        };
+        let requests = self.nodes.iter().map(async |node| {
+            Some((
+                node.name.clone(),
+                self.connect(node, &url, ca.as_bytes()).await?,
+            ))
+        });
+        let (verified, results) = tokio::join!(
+            self.is_verified_by(&ca),
+            stream::iter(requests)
+                .buffered(PARALLEL)
+                .collect::<Vec<_>>(),
+        );
+        let results = results.into_iter().flatten();
+        Ok(Some(ServiceTrial {
+            results: results
+                .filter(|_| verified == ProbeResult::Passed)
+                .collect(),
+            ca: verified,
+            url,
+        }))
+    }
+
+    async fn joining(&self, kubeconfig: &str) -> Option<JoiningTrial> {
+        let url = ApiserverUrl::from(&server_of(kubeconfig.as_bytes()).ok()?);
+        let published = chains(kubeconfig.as_bytes()).unwrap_or_default().concat();
+        // The endpoint's name may exist only on the nodes.
+        let is_ready = |node: &&&Node| self.apiservers.iter().any(|(name, _)| *name == node.name);
+        let from_master = async {
+            let master = self.nodes.iter().find(is_ready)?;
+            self.connect(master, &url, &self.access.credentials.ca)
+                .await
+        };
+        let published = pem(&published);
+        let (ca, server) = tokio::join!(self.is_verified_by(&published), from_master);
+        let unasked = || ProbeResult::Unknown("that needs ssh: in the cluster file".to_owned());
+        Some(JoiningTrial {
+            ca,
+            server: server.unwrap_or_else(unasked),
+            url,
+        })
+    }
+}
