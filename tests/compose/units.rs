@@ -12,6 +12,9 @@ use etcdha_testbed::{Binaries, EtcdRelease, Output, capture, run, wait};
 
 use super::TIMEOUT;
 
+/// These units are rendered one by one, and so lack the defaults that `apply` gives a new cluster.
+const STATUS: [&str; 2] = ["status", "--ignore=no-compaction,peer-port-open"];
+
 const NAMES: [&str; 3] = ["u1", "u2", "u3"];
 
 /// The environment variable with the image's name.
@@ -222,7 +225,7 @@ fn members_under_systemd_are_started_and_stopped_by_etcdha() {
         hosts.states()[1] == "active enabled"
     })
     .unwrap();
-    hosts.etcdha(&["status"]);
+    hosts.etcdha(&STATUS);
     the_front_end_is_started_and_undone(&hosts);
     a_timer_is_started_and_keeps_to_its_new_times(&hosts);
     a_service_moves_to_another_address(&hosts);
@@ -247,7 +250,7 @@ fn services_are_recovered_from_the_one_disk_that_is_left(hosts: &Hosts) {
     let bumped = before["revision"].as_i64().unwrap() + 1_000_000_000;
     assert_eq!(report["revision"], bumped);
     assert_eq!(hosts.states(), ["active enabled"; 3]);
-    hosts.etcdha(&["status"]);
+    hosts.etcdha(&STATUS);
 }
 
 fn a_service_moves_to_another_address(hosts: &Hosts) {
@@ -273,7 +276,7 @@ fn a_service_moves_to_another_address(hosts: &Hosts) {
         "--allow-quorum-risk",
         "--yes",
     ]);
-    assert!(hosts.etcdha(&["status"]).stdout.contains(&address));
+    assert!(hosts.etcdha(&STATUS).stdout.contains(&address));
 }
 
 /// Runs on u3 itself, where the binary has been installed.
