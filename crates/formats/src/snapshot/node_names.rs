@@ -1,4 +1,5 @@
-//! Lists the Nodes of Kubernetes in a snapshot. Only keys are read, so their values may be encrypted.
+//! Lists the Nodes of Kubernetes in a snapshot. Their names come from the keys alone, so their
+//! values may be encrypted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
