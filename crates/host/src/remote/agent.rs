@@ -11,10 +11,10 @@ use super::failure::RemoteFileError;
 use super::heartbeat::{HEARTBEAT_INTERVAL, IDLE_TIMEOUT, IdleTimer};
 use super::keys::KeyStore;
 use super::request::Request;
-use super::tunnel;
 use super::wire::{
     AgentMessage, ClientMessage, Hello, PROTOCOL, Payload, decode, encode, receive, send,
 };
+use super::{cipher, tunnel};
 use crate::{lock, locked, machine, run};
 
 /// Name of the job that executes a [`Request`].
@@ -69,14 +69,15 @@ impl JobHandle {
 /// Sending or receiving fails, or the connection times out.
 pub fn serve(
     from: impl Read + Send + 'static,
-    to: impl Write + Send,
+    mut to: impl Write + Send,
     version: &str,
     handler: &(dyn Fn(&Job<'_>) -> JobResult + Sync),
 ) -> io::Result<()> {
+    send(&mut to, &AgentMessage::Hello(hello(version)), &[])?;
+    let (from, to) = cipher::begin(from, to)?;
     let (to, running, is_over) = (Mutex::new(to), Running::default(), AtomicBool::new(false));
     // A failed send means that the client has gone.
     let reply = |message: &AgentMessage, bytes: &[u8]| send(&mut *locked(&to), message, bytes);
-    reply(&AgentMessage::Hello(hello(version)), &[])?;
     let keys = KeyStore::default();
     thread::scope(|scope| {
         let heartbeat = scope.spawn(|| {

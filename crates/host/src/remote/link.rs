@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::cipher;
 use super::heartbeat::{HEARTBEAT_INTERVAL, IdleTimer};
 use super::wire::{AgentMessage, ClientMessage, Hello, Payload, receive, send};
 use crate::interrupt;
@@ -83,6 +84,7 @@ impl Link {
             Some(_) => return Err(io::Error::other("it sent no greeting")),
             None => return Err(io::ErrorKind::UnexpectedEof.into()),
         };
+        let (mut from, to) = cipher::begin(from, to)?;
         let pending = PendingJobs::new(Mutex::new(Ok(HashMap::new())));
         let reader_pending = Arc::clone(&pending);
         thread::spawn(move || {

@@ -9,6 +9,7 @@
 //! is shorter than the client's, so a host that was frozen executes no outdated request.
 
 mod agent;
+mod cipher;
 mod failure;
 mod heartbeat;
 pub mod keys;

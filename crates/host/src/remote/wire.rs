@@ -1,6 +1,7 @@
 //! The agent protocol: each frame is a JSON message followed by raw bytes.
 //!
-//! A frame begins with the lengths of both parts, as big-endian 32-bit integers.
+//! A frame begins with the lengths of both parts, as big-endian 32-bit integers. All frames after the
+//! agent's greeting are encrypted (`cipher.rs`).
 
 use std::io::{self, Read, Write};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use zeroize::Zeroizing;
 
 /// The protocol version. The agent is the same program as the client, so a mismatch is always an
 /// error.
-pub const PROTOCOL: u32 = 4;
+pub const PROTOCOL: u32 = 5;
 
 /// A request or a response, as nested JSON text. Requests hold whole steps, as receipts do; using
 /// the same serializer for both avoids a second copy of its code.
