@@ -1,5 +1,5 @@
 //! Runs the steps that build data directories on their hosts, so that the database is written and
-//! read at disk speed, and locks and renames are local.
+//! read at disk speed, and locks and renames are local. Images are pulled there too.
 //!
 //! Invariant: the agent runs the same [`Context`] code as a local run. It rolls back whatever a
 //! lost connection interrupts.
@@ -21,13 +21,13 @@ use etcdha_host::remote::{
     Job, JobResult, Payload, RemoteFileError, RemoteHost, RpcError, decode, encode,
 };
 use etcdha_host::{Host, HostPath};
-use etcdha_steps::{Outcome, RestoreDataDir, Step};
+use etcdha_steps::{Outcome, PullImage, RestoreDataDir, Step};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::context::Context;
 use super::engine::{Executor, Progress};
-use super::operations::restore_data_dir;
+use super::operations::{pull_image, restore_data_dir};
 use super::remote_keys;
 use crate::error::StepError;
 
@@ -63,6 +63,7 @@ enum Task {
     V2Keys(PathBuf, PathBuf),
     Damage(PathBuf, PathBuf),
     StoredKubernetes(PathBuf),
+    PullImage(PullImage),
 }
 
 /// A step's error on the agent, in serializable form.
@@ -297,7 +298,16 @@ pub fn stored_kubernetes(
     }
 }
 
-/// Runs a task that only reads, and so needs no directory for backups.
+/// Has the agent pull an image. Returns why that has failed.
+pub(crate) fn pull_remote(
+    host: &RemoteHost,
+    node: &Node,
+    step: &PullImage,
+) -> Result<Option<String>, StepError> {
+    read_on_host(host, node, Task::PullImage(step.clone()))
+}
+
+/// Runs a task that replaces no file, and so needs no directory for backups.
 fn read_on_host<T: DeserializeOwned>(
     host: &RemoteHost,
     node: &Node,
@@ -437,6 +447,10 @@ impl AgentState {
             Task::V2Keys(snap_dir, log) => Ok(encode(&read_v2_keys(&snap_dir, &log)?)),
             Task::Damage(database, log) => Ok(encode(&find_damage(&database, &log)?)),
             Task::StoredKubernetes(database) => Ok(encode(&read_stored_kubernetes(&database)?)),
+            Task::PullImage(step) => {
+                let pulling = async { Ok(pull_image::pull_here(&step).await) };
+                Ok(encode(&until_cancelled(pulling, job)?))
+            }
             Task::IsUnfinishedLog(data, wal) => {
                 Ok(encode(&restore_data_dir::is_unfinished_log(&data, &wal)?))
             }
@@ -497,6 +511,13 @@ fn runtime() -> Result<tokio::runtime::Runtime, StepError> {
 /// Executes the step until it finishes or is cancelled.
 fn execute(context: &mut Context, step: &Step, job: &Job<'_>) -> Result<Outcome, StepError> {
     let progress = |progress: Progress| (job.report_progress)(encode(&progress.done));
+    until_cancelled(context.execute(step, &progress), job)
+}
+
+fn until_cancelled<T>(
+    work: impl Future<Output = Result<T, StepError>>,
+    job: &Job<'_>,
+) -> Result<T, StepError> {
     runtime()?.block_on(async {
         let cancelled = async {
             while !job.is_cancelled.load(Ordering::Relaxed) {
@@ -504,7 +525,7 @@ fn execute(context: &mut Context, step: &Step, job: &Job<'_>) -> Result<Outcome,
             }
         };
         tokio::select! {
-            done = context.execute(step, &progress) => done,
+            done = work => done,
             () = cancelled => Err(StepError::Message("interrupted".to_owned())),
         }
     })

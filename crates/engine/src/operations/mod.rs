@@ -56,7 +56,7 @@ mod place_certificates;
 mod prepare_data_dir;
 mod promote;
 mod publish_frontend;
-mod pull_image;
+pub(crate) mod pull_image;
 mod put_files;
 mod record_removal;
 mod record_rotation;
