@@ -192,7 +192,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         let planned = planned.map_err(etcd::observe_error)?;
         let (spec, plan) = (planned.spec.clone(), planned.plan.clone());
         let change = Change::new(plan.clone(), args.change, session, scope)
-            .shown_by_phase(session)
+            .shown_by_phase()
             .with_targets(Vec::new());
         let access = || etcd::access(&args.etcd, Some(&spec));
         let change = args

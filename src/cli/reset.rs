@@ -116,7 +116,7 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
         let reset = planned.map_err(etcd::observe_error)?;
         let mut snapshot = None;
         let mut change = Change::new(reset.plan.clone(), args.change, session, scope)
-            .shown_by_phase(session)
+            .shown_by_phase()
             .confirmed_by_name(&spec.name);
         // An interrupted reset has saved its snapshot, and may have stopped etcd since.
         let earlier = session

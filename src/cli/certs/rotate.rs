@@ -218,8 +218,8 @@ async fn rotate_keys(
     };
     let course = planned.course().clone();
     let scope = Scope::cluster(&command.spec);
-    let mut change = Change::new(planned.plan.clone(), rolling.common.change, session, scope)
-        .shown_by_phase(session);
+    let mut change =
+        Change::new(planned.plan.clone(), rolling.common.change, session, scope).shown_by_phase();
     if !change.plan.is_empty() {
         change.plan.notes.push(
             args.backups

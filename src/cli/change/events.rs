@@ -128,7 +128,7 @@ fn remark<'a>(step: &Step, outcome: &'a Outcome) -> Option<&'a str> {
     }
 }
 
-/// Returns the progress output for a plan with many phases.
+/// Returns the progress output for a plan.
 pub(in crate::cli) fn events_of_phases<'a>(
     output: &'a Output,
     plan: &Plan,
@@ -221,7 +221,13 @@ impl Events for PhaseEvents<'_> {
         let remark = remark(step, outcome).map(|text| format!("{}: {text}", step.on));
         if let Some(phase) = self.phase.borrow_mut().as_mut() {
             phase.running.remove(&index);
-            phase.remarks.extend(remark);
+            // The phase goes on only when the operator has done what these steps ask for.
+            match (&step.action, remark) {
+                (Action::StopService(_) | Action::StartService(_), Some(instruction)) => {
+                    phase.progress.note(&format!("    {instruction}"));
+                }
+                (_, remark) => phase.remarks.extend(remark),
+            }
             phase.show_first_step();
         } else if let Some(remark) = remark {
             // A step of another host has failed, and ended the phase's line.

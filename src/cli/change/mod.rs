@@ -75,8 +75,9 @@ pub(super) struct Change<'a> {
     /// What is changed. Two runs with the same scope never interleave on this host.
     scope: Scope,
     confirmation: Confirmation,
-    /// This is set if the plan and the progress are grouped by phase.
-    phases: Option<Detail>,
+    detail: Detail,
+    /// True if the plan is too long to be shown as a list of its steps.
+    is_shown_by_phase: bool,
     /// The members that the request was resolved to, if they are not simply those that it names.
     targets: Option<Vec<String>>,
     /// This runs after the confirmation, and before the locks are taken.
@@ -87,6 +88,7 @@ impl<'a> Change<'a> {
     pub(super) fn new(plan: Plan, args: ChangeArgs, session: &'a Session, scope: Scope) -> Self {
         Self {
             session: Some(session),
+            detail: Detail::of(session),
             ..Self::in_run(plan, args, &session.run, scope)
         }
     }
@@ -100,15 +102,22 @@ impl<'a> Change<'a> {
             args,
             scope,
             confirmation: Confirmation::YesOrNo,
-            phases: None,
+            detail: Detail::Steps,
+            is_shown_by_phase: false,
             targets: None,
             preparation: None,
         }
     }
 
-    /// Shows one line for each phase, unless the session's flags ask for every step.
-    pub(super) fn shown_by_phase(mut self, session: &Session) -> Self {
-        self.phases = Some(Detail::of(session));
+    /// Gives the plan one line for each phase, unless the session's flags ask for every step.
+    pub(super) fn shown_by_phase(mut self) -> Self {
+        self.is_shown_by_phase = true;
+        self
+    }
+
+    /// For a change after which etcdha has nothing to keep in step.
+    pub(super) fn without_ending(mut self) -> Self {
+        self.session = None;
         self
     }
 
@@ -175,10 +184,7 @@ impl<'a> Change<'a> {
         if let Some(preparation) = self.preparation.take() {
             preparation.await?;
         }
-        let events = match self.phases {
-            Some(detail) => events_of_phases(output, &self.plan, detail),
-            None => Box::new(StepEvents::new(output, &self.plan)),
-        };
+        let events = events_of_phases(output, &self.plan, self.detail);
         let active = run.begin(&self.scope, self.plan, self.targets);
         let active = active.map_err(explain)?;
         let receipt = active.receipt().to_owned();
@@ -227,9 +233,10 @@ impl<'a> Change<'a> {
     }
 
     fn show_plan(&self, output: &Output) -> Result<(), CliError> {
-        match self.phases {
-            Some(detail) => output.show_plan(&PhasedPlanReport::new(&self.plan, detail), self.args),
-            None => output.show_plan(&PlanReport(&self.plan), self.args),
+        if self.is_shown_by_phase {
+            output.show_plan(&PhasedPlanReport::new(&self.plan, self.detail), self.args)
+        } else {
+            output.show_plan(&PlanReport(&self.plan), self.args)
         }
     }
 

@@ -76,6 +76,14 @@ impl Progress {
         }
     }
 
+    /// Prints a line while the task goes on.
+    pub fn note(&self, line: &str) {
+        match &self.bar {
+            Some(bar) => bar.suspend(|| self.output.note(line)),
+            None => self.output.note(line),
+        }
+    }
+
     /// Marks the task as done.
     pub fn done(self) {
         self.end(Style::Good, "✓", "done");

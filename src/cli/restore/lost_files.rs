@@ -96,7 +96,7 @@ async fn apply_and_report(
     let mut remaining = repair.problems();
     let quorum_problem = repair.quorum_problem();
     let change = Change::new(planned.plan.clone(), args.common.change, session, scope);
-    let change = change.shown_by_phase(session).with_targets(Vec::new());
+    let change = change.shown_by_phase().with_targets(Vec::new());
     let changed = change.run_phases(output, async |active, events| {
         planned.apply(active, events).await
     });

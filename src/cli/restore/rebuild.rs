@@ -156,7 +156,7 @@ async fn plan_and_apply(
     let (spec, first_revision) = (planned.spec.clone(), planned.first_revision);
     let snapshot = (!planned.keeps_data).then_some(snapshot);
     let change = Change::new(planned.plan.clone(), args.common.change, session, scope);
-    let change = change.shown_by_phase(session).with_targets(Vec::new());
+    let change = change.shown_by_phase().with_targets(Vec::new());
     let changed = change.run_phases(output, async |active, events| {
         planned.apply(active, events).await
     });

@@ -35,6 +35,8 @@ impl Run {
     /// Starts a command that may be silent for as long as `timeout`.
     pub(crate) fn of(mut command: Command, timeout: Duration) -> Run {
         let (lines, stderr) = PacedLines::new().unwrap();
+        // Without this, there is only a line for each phase.
+        command.env("ETCDHA_OUTPUT", "wide");
         command.stdout(Stdio::null()).stderr(stderr);
         let child = command.spawn().unwrap();
         Run {
