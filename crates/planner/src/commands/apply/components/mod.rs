@@ -32,7 +32,7 @@ use crate::Planning;
 use crate::commands::apply::ApplyFacts;
 use crate::commands::apply::masters::pod_of;
 use crate::guards::known::{require, require_cluster};
-use crate::request::NodesRequest;
+use crate::request::{NodesRequest, WorkflowRequest};
 use crate::rolling::{Apiserver, Policy, Rolling, Situation, Surroundings};
 use edit::Turn;
 
@@ -229,6 +229,7 @@ pub(super) fn plan(
             let restarts = take_turns(request, &observed.inventory, turns)?;
             plan.steps.extend(restarts.steps);
             plan.notes.extend(restarts.notes);
+            plan.notes.extend(issuer_warning(facts, &wanted.declared));
         }
         update_kubeadm_config(&mut plan, facts, &wanted, &mut config)?;
         // A master that can't be reached may still have a deleted setting.
@@ -242,6 +243,21 @@ pub(super) fn plan(
         }
     }
     Ok(plan)
+}
+
+/// The first issuer signs. Before 1.36, kubeadm sorts the values of a flag, and its configuration has no
+/// way to keep their order (kubernetes/kubernetes pull request 135400).
+fn issuer_warning(facts: &ClusterNodes, declared: &ComponentSpec) -> Option<String> {
+    let issuers = declared.values_of("service-account-issuer");
+    let sorted_first = issuers.iter().min()?;
+    let sorts = (facts.kubeadm.config.version()).is_none_or(|it| !it.at_least(36));
+    (sorts && issuers.first() != Some(sorted_first)).then(|| {
+        format!(
+            "Before 1.36, kubeadm upgrade sorts the issuers, so that {sorted_first} signs new tokens. \
+             After each upgrade, run: {}",
+            WorkflowRequest::Apply
+        )
+    })
 }
 
 fn describe(
