@@ -6,10 +6,11 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::request::{CertificateRequest, Key, KeyChoice, KeysRequest, RotateOptions};
-use etcdha_planner::commands::cert_lifetime::keys::{Course, result};
+use etcdha_planner::commands::cert_lifetime::keys::{Course, older_pods, result};
 use etcdha_steps::Plan;
 use etcdha_steps::key_rotation::RotationStage;
 use etcdha_workflow::cert_lifetime::{self, keys};
+use etcdha_workflow::certs::retired;
 
 use super::authority::{connect, observe};
 use crate::cli::change::{Change, ChangeResult, Changed, Results, Scope, nothing_to_do};
@@ -24,10 +25,12 @@ use crate::cli::{etcd, secrets};
 
 /// Replace keys, and lock the old ones out
 ///
-/// For keys that have leaked; for an expiry, `certs renew` is enough. Pods keep running, and keys that
-/// are named together share their restarts. The certificates of a CA get new keys too. At the end, it
-/// proves that the old keys are refused. A backup is saved before and after. Without a KEY, it finishes
-/// the rotation that is under way. See docs/emergency/leaked-key.md.
+/// For keys that have leaked; for an expiry, `certs renew` is enough. Keys that are named together share
+/// their restarts. The certificates of a CA get new keys too. At the end, it proves that the old keys
+/// are refused. A backup is saved before and after.
+///
+/// With a KEY or --all, your pods keep running. Without, it finishes the rotation that is under way,
+/// and restarts the pods that still have Kubernetes' old CA, within their disruption budgets.
 ///
 /// Applications in pki/clients get new files from a rotation of etcd's CA. It then stops while both CAs
 /// are trusted: hand those files over, and run it again.
@@ -199,22 +202,7 @@ async fn rotate_keys(
         command.access.clone(),
     );
     let Some(planned) = command.check(planning).await? else {
-        if request.keys == KeyChoice::UnderWay && session.run.interrupted().is_none() {
-            return Err(
-                CliError::usage("no key is named, and no rotation is under way")
-                    .fix("name the keys, or add --all"),
-            );
-        }
-        // A run that was killed after its last stage may have left its ending.
-        let results = Results {
-            done: "The rotation is finished.",
-            unneeded: "the rotation is finished",
-        };
-        let plan = Plan {
-            command: session.run.request().command.clone(),
-            ..Plan::default()
-        };
-        return Box::pin(command.apply(plan, results)).await;
+        return Box::pin(finish(command, rolling, request, session, output)).await;
     };
     let course = planned.course().clone();
     let scope = Scope::cluster(&command.spec);
@@ -238,12 +226,12 @@ async fn rotate_keys(
         Changed::DryRun => Ok(ExitCode::Done),
         Changed::Nothing => {
             nothing_to_do("this stage of the rotation is done", output)?;
-            report(command, &course, output)
+            Box::pin(report(command, &course, output)).await
         }
         Changed::Applied(finished) => {
             let saved = back_up(&args.backups, command, &finished.result, session, output).await;
             output.emit(&ChangeResult::Applied(&finished.receipt))?;
-            let code = report(command, &course, output)?;
+            let code = Box::pin(report(command, &course, output)).await?;
             output.note(format!("Receipt: {}", finished.receipt.display()));
             saved.map_err(without_new_backup)?;
             Ok(code)
@@ -251,8 +239,54 @@ async fn rotate_keys(
     }
 }
 
+/// Does what is left once the keys are retired: the restart of the older pods if no key is named, and
+/// the ending of a run that was killed.
+async fn finish(
+    command: &Maintenance<'_>,
+    args: &RollingArgs,
+    request: &KeysRequest,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let restarts_pods = request.keys == KeyChoice::UnderWay;
+    let mut plan = Plan {
+        command: session.run.request().command.clone(),
+        ..Plan::default()
+    };
+    if restarts_pods {
+        let planned = keys::plan_pod_restarts(&args.request(&command.spec, session)).await;
+        plan = planned.map_err(etcd::observe_error)?;
+        if plan.is_empty() && session.run.interrupted().is_none() {
+            return Err(
+                CliError::usage("no key is named, and no rotation is under way")
+                    .fix("name the keys, or add --all"),
+            );
+        }
+    }
+    let results = Results {
+        done: "The old keys are retired.",
+        unneeded: "the old keys are retired",
+    };
+    let code = Box::pin(command.apply(plan, results)).await?;
+    if !args.common.change.dry_run {
+        warn_of_older_pods(command, restarts_pods, output).await;
+    }
+    Ok(code)
+}
+
+/// The command exits with 5 unless it is proven that there are none.
+async fn warn_of_older_pods(command: &Maintenance<'_>, were_restarted: bool, output: &Output) {
+    let warning = match Box::pin(retired::older_pods(&command.spec)).await {
+        Ok(pods) => older_pods::remaining(&pods, were_restarted),
+        Err(error) => Some(etcd::observe_error(error).one_line()),
+    };
+    if let Some(warning) = warning {
+        output.left_work(sanitize(&warning));
+    }
+}
+
 /// States the result. A run that has stopped unasked ends with the code for a second run.
-fn report(command: &Maintenance<'_>, course: &Course, output: &Output) -> Outcome {
+async fn report(command: &Maintenance<'_>, course: &Course, output: &Output) -> Outcome {
     let lines = result(course, &command.spec);
     if let Some(first) = lines
         .first()
@@ -261,6 +295,9 @@ fn report(command: &Maintenance<'_>, course: &Course, output: &Output) -> Outcom
         output.raw(&format!("{first}\n"))?;
     }
     lines.iter().for_each(|line| output.note(sanitize(line)));
+    if course.retires_ca() {
+        warn_of_older_pods(command, course.restarts_pods, output).await;
+    }
     if course.leaves_etcd_ca {
         output.warn(format!(
             "etcd still trusts its old CA, whose key is lost. To finish that: {}",

@@ -1,8 +1,6 @@
 //! Finds the workloads that notice a rotation of keys.
 
 use etcdha_host::http::request::HttpRequest;
-use etcdha_model::kubernetes::config_map_path;
-use jiff::Timestamp;
 use serde_json::Value;
 
 use super::access::ApiAccess;
@@ -39,7 +37,7 @@ pub async fn mounted_tokens(access: &ApiAccess, node: &str) -> Result<Vec<Mounte
     Ok(Pages::new(access, &path).collect(tokens_of).await?.concat())
 }
 
-fn tokens_of(pod: &Value) -> Vec<MountedToken> {
+pub(super) fn tokens_of(pod: &Value) -> Vec<MountedToken> {
     let mut tokens = Vec::new();
     if !pod["metadata"]["deletionTimestamp"].is_null() {
         return tokens;
@@ -82,32 +80,6 @@ pub async fn daemon_set_images(access: &ApiAccess) -> Result<Vec<(String, Vec<St
     Pages::new(access, "/apis/apps/v1/daemonsets")
         .collect(describe)
         .await
-}
-
-/// Lists the pods with a token that have run since before pods were given their present CA. Most
-/// clients read the CA only when they start.
-pub async fn pods_older_than_root_ca(access: &ApiAccess) -> Result<Vec<String>, ApiError> {
-    let published = access
-        .object(&config_map_path("kube-system", "kube-root-ca.crt"))
-        .await?
-        .unwrap_or_default();
-    let changes = items(&published["metadata"]["managedFields"]);
-    let changed = changes
-        .filter_map(|change| time(&change["time"]))
-        .max()
-        .unwrap_or(Timestamp::MAX);
-    let older = |pod: &Value| {
-        let containers = items(&pod["status"]["containerStatuses"]);
-        let mut starts =
-            containers.filter_map(|status| time(&status["state"]["running"]["startedAt"]));
-        (starts.any(|start| start <= changed) && !tokens_of(pod).is_empty()).then(|| full_name(pod))
-    };
-    let pods = Pages::new(access, RUNNING_PODS).collect(older).await?;
-    Ok(pods.into_iter().flatten().collect())
-}
-
-fn time(value: &Value) -> Option<Timestamp> {
-    value.as_str()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ mod lease;
 mod node_list;
 mod nodes;
 mod objects;
+mod older_pods;
 mod pages;
 mod pod;
 mod probes;
@@ -46,9 +47,7 @@ pub use error::ApiError;
 pub use health::{
     NotReady, accepts_credentials, ensure_ready, ensure_ready_with_retries, readiness, version,
 };
-pub use key_users::{
-    MountedToken, daemon_set_images, has_seen_stale_tokens, mounted_tokens, pods_older_than_root_ca,
-};
+pub use key_users::{MountedToken, daemon_set_images, has_seen_stale_tokens, mounted_tokens};
 pub use kube_proxy::{KubeProxy, sync_in_metrics, sync_with_log};
 pub use kubeadm_config::KubeadmConfigMap;
 pub use kubeconfig::Kubeconfig;
@@ -56,16 +55,19 @@ pub use lease::Lease;
 pub use node_list::list_nodes;
 pub use nodes::node_state;
 pub use objects::{ProbeObject, StoredForm};
+pub use older_pods::{LivePod, evict, live_pods, pods_older_than_root_ca};
 pub use pages::Pages;
 pub use probes::{
     answers_anonymously, has_network_policies, has_stale_cache, kubernetes_service_addresses,
     kubernetes_service_url, lapsed_node_leases, reaches_kubelet, reads_secrets,
 };
 pub use process::RunningApiserver;
-pub use removals::{read_removals, removal_beginning_now, store_removal};
+pub use removals::{CONFIG_MAP as REMOVALS, read_removals, removal_beginning_now, store_removal};
 pub use repeat::{with_quick_reads, with_usual_reads};
 pub use reported::{bad_conditions, failing_system_pods};
-pub use rewrite::rewrite_all;
-pub use saved_labels::{nodes_with_saved_labels, restore_labels, save_labels};
+pub use rewrite::{Writing, rewrite_all, rewrite_object};
+pub use saved_labels::{
+    CONFIG_MAP as SAVED_LABELS, nodes_with_saved_labels, restore_labels, save_labels,
+};
 pub use scheduling::{has_stopped_reporting, nodes_that_take, some_nodes_that_take};
 pub use tokens::{empty_token_secret, key_id_of, request_token, token_secrets};

@@ -15,7 +15,7 @@ use super::access::ApiAccess;
 use super::config_map::{config_map_entries, store_config_map_entry};
 use super::error::ApiError;
 
-const CONFIG_MAP: &str = "etcdha-removed-nodes";
+pub const CONFIG_MAP: &str = "etcdha-removed-nodes";
 
 /// Reads all removals, by the node's name in the cluster file.
 pub async fn read_removals(access: &ApiAccess) -> Result<BTreeMap<String, NodeRemoval>, ApiError> {

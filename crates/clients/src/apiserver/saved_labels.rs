@@ -12,7 +12,7 @@ use super::access::ApiAccess;
 use super::config_map::{config_map_entries, store_config_map_entry};
 use super::error::ApiError;
 
-const CONFIG_MAP: &str = "etcdha-node-labels";
+pub const CONFIG_MAP: &str = "etcdha-node-labels";
 
 /// The kubelet and the join set these from what the host is now. A master's role also tells `apply` that
 /// its join has ended.

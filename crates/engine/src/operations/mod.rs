@@ -75,6 +75,7 @@ mod replace_certificates;
 mod replace_manifest;
 mod repoint_apiserver;
 mod restart_member;
+mod restart_older_pods;
 mod restart_program;
 pub(super) mod restore_data_dir;
 mod restore_labels;

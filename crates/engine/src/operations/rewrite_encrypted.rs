@@ -1,6 +1,6 @@
 //! Runs the step [`RewriteEncrypted`].
 
-use etcdha_clients::apiserver::rewrite_all;
+use etcdha_clients::apiserver::{Writing, rewrite_all};
 use etcdha_clients::etcd::Connection;
 use etcdha_model::counted;
 use etcdha_steps::{ApiClient, Outcome, RewriteEncrypted};
@@ -43,7 +43,7 @@ impl Operation for RewriteEncrypted {
             let access = api_access(&self.api, context)?;
             refused = None;
             for resource in &self.resources {
-                refused = refused.or(rewrite_all(&access, resource).await?);
+                refused = refused.or(rewrite_all(&access, resource, Writing::Stored).await?);
             }
             count = count_values(self, context, on).await?;
         }

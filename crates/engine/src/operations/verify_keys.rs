@@ -114,7 +114,10 @@ impl Prover<'_> {
                 .await
         };
         if let Some(name) = &self.step.kubelet {
-            verify("the kubelet", &self.kubelet_url(name).await?).await?;
+            let url = self.kubelet_url(name).await?;
+            if !self.lacks_certificate(&url).await {
+                verify("the kubelet", &url).await?;
+            }
         }
         if !self.is_on_master() {
             return Ok(());
@@ -147,6 +150,13 @@ impl Prover<'_> {
             )
         };
         self.poll.until("the new CA for pods", is_published).await
+    }
+
+    /// Until its request for a serving certificate is approved, a kubelet accepts no client at all.
+    async fn lacks_certificate(&self, kubelet: &EtcdUrl) -> bool {
+        let request = HttpRequest::get(PATH);
+        let response = send_unverified(&self.hosts, kubelet, &request, None, self.timeout).await;
+        response.is_err_and(|error| error.to_string().contains("alert: InternalError"))
     }
 
     /// Returns the address at which the apiservers reach a kubelet.

@@ -98,7 +98,7 @@ finding_ids! {
     /// kubeadm has dropped the cross certificate that pods from before a rotation need.
     CrossCertificateMissing "cross-certificate-missing" Certificates Warning;
     /// Pods have run since before Kubernetes' CA was rotated.
-    PodsTrustOldCa "pods-trust-old-ca" Certificates Notice;
+    PodsTrustOldCa "pods-trust-old-ca" Certificates Warning;
     /// The self-signed certificate that a kubelet serves has expired.
     KubeletServingExpired "kubelet-serving-expired" Certificates Notice;
     /// No master has the key of one of kubeadm's CAs, so its certificates can't be renewed.

@@ -257,6 +257,7 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::JoinWithToken(_)
             | Action::RefillTokens(_)
             | Action::RetireCas(_)
+            | Action::RestartOlderPods(_)
             | Action::ForceRaftSnapshot(_)
             | Action::SetClusterInfoCa(_) => {}
         }

@@ -73,6 +73,7 @@ mod replace_address;
 mod replace_certificates;
 mod repoint_apiserver;
 mod restart_member;
+mod restart_older_pods;
 mod restart_program;
 mod restore_data_dir;
 mod restore_labels;
@@ -203,6 +204,7 @@ pub use replace_address::ReplaceAddress;
 pub use replace_certificates::{NewKey, ReplaceCertificates};
 pub use repoint_apiserver::Repoint;
 pub use restart_member::RestartMember;
+pub use restart_older_pods::RestartOlderPods;
 pub use restart_program::{RestartProgram, Starter};
 pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, TargetDir};
 pub use restore_labels::RestoreLabels;
@@ -440,6 +442,7 @@ actions! {
     ApplyAddon(Box<ApplyAddon>),
     /// Gives cluster DNS a ready pod on a second node.
     SpreadDns(SpreadDns),
+    RestartOlderPods(RestartOlderPods),
     /// Takes an apiserver out of a node's front end, or puts it back.
     SetDrained(SetDrained),
     /// Removes a node's front end.

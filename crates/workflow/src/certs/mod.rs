@@ -16,7 +16,7 @@ mod node_files;
 pub mod on_host;
 pub(crate) mod paths;
 pub(crate) mod peer_ca;
-pub(crate) mod retired;
+pub mod retired;
 pub(crate) mod revocation_lists;
 pub mod revoke;
 pub mod rotation_file;

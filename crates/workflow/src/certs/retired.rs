@@ -14,13 +14,15 @@ use etcdha_inventory::keys::RetiredCas;
 use etcdha_model::NodeName;
 use etcdha_model::kubernetes::PUBLISHED_CAS;
 use etcdha_pki::inspect::{certificates, signed_by};
+use etcdha_planner::guards::known::unreadable;
 use etcdha_planner::request::Key;
+use etcdha_steps::ApiClient;
 use etcdha_steps::certificate_file::{Chain, append_cross, chains};
 use etcdha_steps::key_rotation::{AUTHORITIES, MovedFiles, cross_file};
 
-use crate::Cluster;
 use crate::apiserver::api::Api;
 use crate::hosts::{identity, needed_files};
+use crate::{Cluster, ObserveError};
 
 /// Returns the files with cross certificates that a master has.
 pub(crate) fn cross_files(node: &Node, directory: &Path) -> Result<Vec<PathBuf>, FileError> {
@@ -84,6 +86,21 @@ pub(crate) async fn observe(
         Err(why) => retired.unchecked = Some(why),
     }
     Fact::Known(retired)
+}
+
+/// Lists the pods that have only a CA which a rotation has replaced.
+///
+/// # Errors
+/// The masters or the pods can't be read.
+pub async fn older_pods(spec: &Cluster) -> Result<Vec<String>, ObserveError> {
+    let unknown = |why: String| unreadable("the pods from before the rotation", why);
+    let found = observe(spec, &CertificateFiles::default(), ApiClient::TIMEOUT).await;
+    let found = found.get().map_err(|why| unknown(why.to_string()))?;
+    let found = found.cloned().unwrap_or_default();
+    match found.unchecked {
+        Some(why) => Err(unknown(why).into()),
+        None => Ok(found.older_pods),
+    }
 }
 
 /// Returns true if a ConfigMap is seen to have a replaced CA.

@@ -264,9 +264,10 @@ fn all_keys_are_replaced_while_a_pod_writes() {
     let old_proxies = proxies();
 
     let begin = Instant::now();
+    // The writer still has the old CA afterwards.
     let said = etcdha(
         masters,
-        0,
+        5,
         &format!(
             "certs rotate --all --yes {}",
             backups_to(masters, "backups")
@@ -320,6 +321,8 @@ fn all_keys_are_replaced_while_a_pod_writes() {
     // The check keeps a token, so it can begin only after the rotation.
     masters.record_writes();
     cross_certificate_is_put_back(masters);
+    assert_has(&etcdha(masters, 5, "certs rotate --yes"), "writer/writer");
+    kubectl(masters, "-n writer delete pod writer --now");
     is_complete(masters, &NODES);
     masters.assert_works_across_a_reboot();
 }

@@ -54,7 +54,8 @@ pub(super) const CERTS: Section = Section {
                    external, has `pathlen` 0, or has a second purpose. For `ca` and \
                    `service-accounts`: a node can't be reached, or is not in the cluster file. For \
                    `encryption`: the configuration has a KMS provider or a wildcard, differs \
-                   between masters, or is under `apiserver.files`"
+                   between masters, or is under `apiserver.files`. Or a webhook or a policy \
+                   rejects an object that the rotation has to write"
             why "A node would be locked out, or the old key would stay in use"
             fix "Correct that, or name only the other keys";
         OtherClients

@@ -1,7 +1,7 @@
 //! Judges what still depends on the CAs that a rotation has replaced.
 
 use etcdha_inventory::Inventory;
-use etcdha_model::some_of;
+use etcdha_model::{advice, some_of};
 
 use crate::Request;
 use crate::findings::{Finding, FindingId};
@@ -49,7 +49,11 @@ pub fn findings(inventory: &Inventory) -> Vec<Finding> {
         let message = format!(
             "these pods have run since before the rotation, and may trust only the old CA: {pods}"
         );
-        let fix = "restart them before the next kubeadm upgrade or kubeadm certs renew, which would cut them off";
+        // This is no request, because a repair must not restart the operator's workloads.
+        let fix = advice!(
+            "the next kubeadm upgrade or kubeadm certs renew would cut them off, so restart them: {}",
+            CertificateRequest::FINISH_ROTATION
+        );
         findings.push(Finding::new(FindingId::PodsTrustOldCa, message).with_fix(fix));
     }
     findings

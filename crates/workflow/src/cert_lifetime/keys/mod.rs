@@ -11,13 +11,13 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::certificate_files::CertificateUse;
 use etcdha_inventory::keys::RotationFacts;
 use etcdha_planner::commands::cert_lifetime::keys::{
-    Course, PlannedStage, preflight, repair, was_killed_at_its_end,
+    Course, PlannedStage, older_pods, preflight, repair, was_killed_at_its_end,
 };
 use etcdha_planner::commands::cert_lifetime::{Renewal, ensure_intact};
 use etcdha_planner::guards::known::unreadable;
-use etcdha_planner::request::{Key, KeysRequest, RotateOptions};
-use etcdha_steps::Plan;
+use etcdha_planner::request::{Key, KeyChoice, KeysRequest, RotateOptions};
 use etcdha_steps::key_rotation::RotationStage;
+use etcdha_steps::{ApiClient, Plan};
 use zeroize::Zeroizing;
 
 use super::rotation::Rotation;
@@ -26,6 +26,8 @@ use super::{
     with_kubeconfig,
 };
 use crate::ObserveError;
+use crate::apply::observe::find_source;
+use crate::apply::preflight::reachable;
 use crate::certs::retired;
 use crate::maintenance::{self, RollingRequest};
 use crate::run::phases::{Phase, Phases, PlannedPhase};
@@ -85,10 +87,12 @@ pub async fn plan(
         // No key is made for a rotation that can't begin.
         let renewal = Renewal::of(&inventory, &facts.certificates, &options)?;
         preflight::check(&renewal, &facts.keys, &keys)?;
+        preflight::ensure_writable(Box::pin(facts::try_writes(spec, &facts.keys, &keys)).await)?;
         facts.keys.rotation = Some(record::prepare(spec, &found, keys)?);
     }
     sources.add_new_keys(&found, request.options, &mut facts)?;
     let mut course = Course::of(&facts, &options, request.options)?;
+    course.restarts_pods = request.keys == KeyChoice::UnderWay && course.retires_ca();
     let (plan, stages) = course.plan(&inventory, &facts, &options)?;
     let mut planned = Vec::new();
     for (stage, predicted) in course.stages.iter().zip(stages) {
@@ -214,6 +218,17 @@ impl Sources {
     }
 }
 
+/// Plans what is left of a rotation whose keys are retired.
+///
+/// # Errors
+/// Facts can't be collected.
+pub async fn plan_pod_restarts(request: &RollingRequest) -> Result<Plan, ObserveError> {
+    let spec = &request.spec;
+    let pods = Box::pin(retired::older_pods(spec)).await?;
+    let (_, api, _) = Box::pin(find_source(spec, &reachable(spec), ApiClient::TIMEOUT)).await?;
+    Ok(older_pods::plan(&pods, api, request.options().wait_seconds))
+}
+
 /// Plans `certs rotate --repair`.
 ///
 /// # Errors
@@ -223,12 +238,8 @@ pub async fn plan_repair(
     found: &CertificateUse,
 ) -> Result<Plan, ObserveError> {
     let mut inventory = inventory_of(request, found);
-    inventory.retired_cas = retired::observe(
-        &request.spec,
-        &found.stored,
-        etcdha_steps::ApiClient::TIMEOUT,
-    )
-    .await;
+    inventory.retired_cas =
+        retired::observe(&request.spec, &found.stored, ApiClient::TIMEOUT).await;
     let found = with_kubeconfig(request, found);
     Ok(repair::plan(&Renewal::of(
         &inventory,

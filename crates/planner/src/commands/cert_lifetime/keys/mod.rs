@@ -20,6 +20,7 @@
 //! So no plan has to guess which process has read which file.
 
 mod notes;
+pub mod older_pods;
 pub mod preflight;
 pub mod repair;
 mod stages;
@@ -64,6 +65,8 @@ pub struct Course {
     pub keeps_old: bool,
     /// True if it retires the keys of Kubernetes, and etcd's CA needs one more round of restarts.
     pub leaves_etcd_ca: bool,
+    /// True if it ends with the restart of the pods that have the old CA.
+    pub restarts_pods: bool,
 }
 
 #[derive(Debug)]
@@ -136,7 +139,13 @@ impl Course {
             awaits_publication,
             keeps_old,
             leaves_etcd_ca: false,
+            restarts_pods: false,
         })
+    }
+
+    /// Returns true if the pods that run now have a retired CA afterwards.
+    pub fn retires_ca(&self) -> bool {
+        self.keys.contains(&Key::Ca) && !self.keeps_old
     }
 
     /// Plans every stage on the inventory that the earlier ones are predicted to leave, and joins them.
@@ -167,7 +176,7 @@ impl Course {
         }
         self.leaves_etcd_ca = !self.keeps_old && facts.etcd_ca.is_some();
         if !joined.is_empty() {
-            notes::describe(&mut joined, self, request.spec);
+            notes::describe(&mut joined, self, request.spec, &facts.keys);
         }
         Ok((joined, stages))
     }

@@ -1,11 +1,11 @@
 //! Says whom a rotation locks out, and what it can't undo.
 
 use etcdha_inventory::keys::{KeyFacts, KeyRotation};
-use etcdha_model::{ClusterSpec, some_of};
+use etcdha_model::{ClusterSpec, KubernetesVersion, some_of};
 use etcdha_steps::Plan;
 use etcdha_steps::key_rotation::RotationStage;
 
-use super::Course;
+use super::{Course, older_pods};
 use crate::request::{CertificateRequest, Key, SetupRequest, WorkflowRequest};
 
 /// Parts of the names of images whose pods write their token into a file on the node, for a network plugin.
@@ -77,7 +77,7 @@ fn names(names: &[String]) -> String {
     some_of(names.iter().map(String::as_str))
 }
 
-pub(super) fn describe(plan: &mut Plan, course: &Course, spec: &ClusterSpec) {
+pub(super) fn describe(plan: &mut Plan, course: &Course, spec: &ClusterSpec, facts: &KeyFacts) {
     let nouns = Vec::from_iter(course.keys.iter().map(|key| key.noun())).join(", ");
     plan.differences.push(format!("New keys: {nouns}."));
     let when = if course.keeps_old {
@@ -127,6 +127,9 @@ pub(super) fn describe(plan: &mut Plan, course: &Course, spec: &ClusterSpec) {
             names(plugins)
         ));
     }
+    plan.notes
+        .extend(course.restarts_pods.then(|| older_pods::WARNING.to_owned()));
+    plan.notes.extend(unready_pods(course, facts));
     let is_beginning = course.stages.contains(&RotationStage::Accept);
     if is_beginning
         && spec
@@ -142,6 +145,20 @@ pub(super) fn describe(plan: &mut Plan, course: &Course, spec: &ClusterSpec) {
     }
     plan.notes
         .push("Run no kubeadm join, upgrade or certs renew meanwhile.".to_owned());
+}
+
+/// Before 1.35, a kubelet that starts reports pods as not ready until it has probed them
+/// (kubernetes/kubernetes issue 100277).
+fn unready_pods(course: &Course, facts: &KeyFacts) -> Option<String> {
+    let restarts_kubelets = course.stages.contains(&RotationStage::Use)
+        && (course.keys.contains(&Key::Ca) || course.keys.contains(&Key::ServiceAccounts));
+    let pods = facts.masters.iter().flat_map(|master| &master.pods);
+    let mut releases = pods.filter_map(|pod| KubernetesVersion::from_image(pod.images().next()?));
+    (restarts_kubelets && releases.any(|release| !release.at_least(35))).then(|| {
+        "The kubelets restart in turn. Each then reports its pods as not ready until it has probed \
+         them, so a Service with a single pod pauses for some seconds."
+            .to_owned()
+    })
 }
 
 /// Returns the sentences with which a run ends. The first one is its result.
@@ -218,11 +235,6 @@ fn aftermath(course: &Course, spec: &ClusterSpec) -> Vec<String> {
         lines.push(format!(
             "Get a new kubeconfig: {}",
             SetupRequest::WriteKubeconfig
-        ));
-        lines.push(format!(
-            "Until they restart, running pods trust the old CA, so whoever has its key can pose as the apiserver to them. \
-             They also need a cross certificate that kubeadm upgrade and kubeadm certs renew drop. After either, run: {}",
-            CertificateRequest::RepairRotation
         ));
     }
     if let Some(url) = &course.published {

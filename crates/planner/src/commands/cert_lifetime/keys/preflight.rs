@@ -123,6 +123,18 @@ pub fn check(request: &Renewal<'_>, facts: &KeyFacts, keys: &BTreeSet<Key>) -> R
     Ok(())
 }
 
+/// Refuses a rotation that would stop half way. `tried` is the result of its writes as dry runs.
+///
+/// # Errors
+/// `key-not-rotatable`.
+pub fn ensure_writable(tried: Result<(), String>) -> Result<(), Refusal> {
+    tried.map_err(|why| {
+        let what = format!("the rotation has to write an object again, and can't: {why}");
+        let fix = "repair that webhook, or let it or the policy accept an unchanged object";
+        Refusal::new(RefusalId::KeyNotRotatable, what, fix)
+    })
+}
+
 fn not_rotatable(key: Key, why: impl std::fmt::Display, fix: impl Into<Fix>) -> Refusal {
     Refusal::new(
         RefusalId::KeyNotRotatable,

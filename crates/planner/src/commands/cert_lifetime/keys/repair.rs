@@ -1,9 +1,7 @@
 //! `certs rotate --repair`: puts back what kubeadm or a restore has undone after a rotation.
 //!
-//! kubeadm writes a renewed leaf without its chain, and no other file is served with it. It would leave a
-//! second pair alone, such as one under `--tls-sni-cert-key`, but that would then expire although the operator
-//! renews as before. So the masters keep the cross certificates in files of their own, and this command appends
-//! them again. Nothing restarts, because an apiserver reloads its leaves.
+//! kubeadm writes a renewed leaf without its chain. So the masters keep the cross certificates in files of
+//! their own, and this command appends them again. Nothing restarts, because an apiserver reloads its leaves.
 
 use etcdha_inventory::certificate_files::{APISERVER, kubernetes_dir};
 use etcdha_model::{Refusal, RefusalId, advice};

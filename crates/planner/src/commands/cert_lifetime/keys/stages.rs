@@ -16,7 +16,7 @@ use etcdha_steps::{
     RetireCas, RewriteEncrypted, Step, Transient, VerifyKeys, WaitTokens,
 };
 
-use super::{COMMAND, Course, PlannedStage};
+use super::{COMMAND, Course, PlannedStage, older_pods};
 use crate::commands::cert_lifetime::draft::Draft;
 use crate::commands::cert_lifetime::{Renewal, Stop, rotate};
 use crate::commands::frontend::proxy::reload_haproxy;
@@ -60,6 +60,11 @@ pub(super) fn plan<'a>(
         planner.record(&RecordPart::Done(stage));
     }
     if stage == RotationStage::Retire {
+        if course.restarts_pods {
+            let api = planner.api_of(&rotation.source)?;
+            let restart = older_pods::step(api, request.options.wait_seconds);
+            planner.draft.plan.steps.push(restart);
+        }
         planner.record(&RecordPart::End);
     }
     let title = match stage {
