@@ -40,6 +40,18 @@ impl CertificateAuthority {
         }
     }
 
+    /// Lets the leaves of a root carry its cross certificate, if that is among `candidates`.
+    pub fn add_cross(&mut self, candidates: &[CertificateFacts]) {
+        let own = CertificateFacts::from_der(self.certificate_der()).ok();
+        let is_cross = |it: &&CertificateFacts| {
+            !it.self_signed && own.as_ref().is_some_and(|own| own.is_same_ca(it))
+        };
+        if self.intermediates.is_empty() {
+            self.intermediates
+                .extend(candidates.iter().find(is_cross).cloned());
+        }
+    }
+
     /// True if a host that trusts `bundle` accepts the leaves of this CA, with their chain.
     pub fn is_trusted_by(&self, bundle: &[CertificateFacts]) -> bool {
         CertificateFacts::from_der(self.certificate_der())

@@ -175,6 +175,7 @@ async fn plan_and_apply(
         first_revision,
         receipt,
         new_keys,
+        has_declared_backups: spec.backup.is_some(),
         nodes: None,
         control_plane: None,
     };
@@ -208,6 +209,7 @@ struct RebuildReport {
     /// `None` if there was nothing to do.
     receipt: Option<String>,
     new_keys: NewKeys,
+    has_declared_backups: bool,
     /// `None` for an etcd without Kubernetes.
     nodes: Option<Reported>,
     control_plane: Option<ControlPlaneStatus>,
@@ -274,10 +276,10 @@ impl Report for RebuildReport {
                 nodes.renewed
             ));
         }
-        page.hint(format!(
-            "Next: make sure that it is backed up again: {}",
-            Query::Doctor
-        ));
+        if !self.has_declared_backups {
+            let next = "Next: make sure that it is backed up again";
+            page.hint(format!("{next}: {}", Query::Doctor));
+        }
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }

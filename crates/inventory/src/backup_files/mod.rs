@@ -8,7 +8,7 @@ mod signatures;
 mod signers;
 
 use etcdha_manifest::kubeadm::component::Component;
-pub use opened::{OpenedFile, OpenedFiles};
+pub use opened::{CA_ROTATION_FILE, OpenedFile, OpenedFiles};
 pub use pairs::{check_pairs, is_usable_pair, public_half, service_account_warning, unusable_keys};
 pub use signatures::{KnownKeys, Signing, key_id, sign};
 pub use signers::{

@@ -37,7 +37,10 @@ pub(crate) fn list(
         let is_operators = node_path(&declared).is_none() && stat::is_file(&declared)?;
         keys.extend((!is_operators || stat::exists(source.path(&key))?).then_some(key));
     }
-    keys.extend(retired::cross_files(source, config.certificates_dir())?);
+    keys.extend(retired::files_of_rotations(
+        source,
+        config.certificates_dir(),
+    )?);
     for path in keys {
         match digest(source.path(&path))? {
             Some(digest) => drop(found.files.insert(path, Some(digest))),

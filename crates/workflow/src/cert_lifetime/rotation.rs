@@ -16,6 +16,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::node::check::clients;
 use etcdha_host::{HostPath, stat};
+use etcdha_inventory::backup_files::CA_ROTATION_FILE;
 use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD};
 use etcdha_model::{CaFiles, MemberSpec, PkiLayout, RefusalId, SecretBytes, Topology};
 use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
@@ -31,7 +32,7 @@ use zeroize::Zeroizing;
 use super::protection::{Protection, is_protected};
 use crate::certs::inventory::locate;
 use crate::certs::issuing::{load_authority, load_templates};
-use crate::certs::rotation_file::{FILE, rotation_place};
+use crate::certs::rotation_file::rotation_place;
 use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -87,7 +88,7 @@ impl<'a> Rotation<'a> {
         if holder.host != other.host || key == cert {
             return Err(unusable("pki.ca does not name two files on one host").into());
         }
-        let file = holder.path(key.with_file_name(FILE));
+        let file = holder.path(key.with_file_name(CA_ROTATION_FILE));
         let found = files::read_optional(&file)?.map(Zeroizing::new);
         let (authority, all) = match &found {
             Some(bytes) => (
@@ -145,7 +146,7 @@ impl<'a> Rotation<'a> {
         Step::new(
             &self.holder.name,
             Action::StoreCa(StoreCa {
-                path: self.files.key.with_file_name(FILE),
+                path: self.files.key.with_file_name(CA_ROTATION_FILE),
                 part,
                 text: secret(text),
                 passphrase: self.passphrase.map(secret).unwrap_or_default(),
@@ -179,7 +180,10 @@ impl<'a> Rotation<'a> {
         let copies = copies.collect::<Result<Vec<_>, _>>()?;
         let mut related = Vec::new();
         if own.is_none() {
-            related.push(look(self.holder.path(self.files.key.with_file_name(FILE)))?);
+            related.push(look(
+                self.holder
+                    .path(self.files.key.with_file_name(CA_ROTATION_FILE)),
+            )?);
             if !self.is_for_peers {
                 // This may be another node's copy, which signs in the place of the missing key.
                 related.push(look(spec.hosts.resolve(&ca_files(&spec.pki).key))?);
@@ -402,7 +406,10 @@ pub(super) fn left_behind(
             for name in files::list(node.path(directory))? {
                 let path = directory.join(&name);
                 let is_certificate = [".crt", ".pem"].iter().any(|end| name.ends_with(end));
-                if !is_certificate || name == FILE || known.iter().any(|file| file.path == path) {
+                if !is_certificate
+                    || name == CA_ROTATION_FILE
+                    || known.iter().any(|file| file.path == path)
+                {
                     continue;
                 }
                 let bytes = node.read(&path).ok().flatten().map(Zeroizing::new);

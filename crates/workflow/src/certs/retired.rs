@@ -18,20 +18,28 @@ use etcdha_planner::guards::known::unreadable;
 use etcdha_planner::request::Key;
 use etcdha_steps::ApiClient;
 use etcdha_steps::certificate_file::{Chain, append_cross, chains};
-use etcdha_steps::key_rotation::{AUTHORITIES, MovedFiles, cross_file};
+use etcdha_steps::key_rotation::{AUTHORITIES, MovedFiles, RotationRecord, cross_file};
 
 use crate::apiserver::api::Api;
 use crate::hosts::{identity, needed_files};
 use crate::{Cluster, ObserveError};
 
 /// Returns the files with cross certificates that a master has.
-pub(crate) fn cross_files(node: &Node, directory: &Path) -> Result<Vec<PathBuf>, FileError> {
+fn cross_files(node: &Node, directory: &Path) -> Result<Vec<PathBuf>, FileError> {
     let mut found = Vec::new();
     for (ca, _) in AUTHORITIES {
         let path = cross_file(directory, ca);
         found.extend(stat::is_file(node.path(&path))?.then_some(path));
     }
     Ok(found)
+}
+
+/// Returns what a new master needs of the rotations: the cross certificates, and the record of one that
+/// is under way, which is the only place of its new keys.
+pub(crate) fn files_of_rotations(node: &Node, directory: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let record = directory.join(RotationRecord::FILE_NAME);
+    let record = stat::is_file(node.path(&record))?.then_some(record);
+    Ok([cross_files(node, directory)?, Vec::from_iter(record)].concat())
 }
 
 /// Returns the first of these masters that shows that a CA was rotated, with its moved files. One that

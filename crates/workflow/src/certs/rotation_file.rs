@@ -3,6 +3,7 @@
 use etcdha_host::files::FileError;
 use etcdha_host::{HostPath, parallel_map, stat};
 use etcdha_inventory::Fact;
+use etcdha_inventory::backup_files::CA_ROTATION_FILE;
 use etcdha_inventory::certificate_files::kubernetes_dir;
 use etcdha_model::CaFiles;
 use etcdha_steps::key_rotation::RotationRecord;
@@ -10,8 +11,6 @@ use etcdha_steps::key_rotation::RotationRecord;
 use super::inventory::locate;
 use crate::Cluster;
 use crate::hosts::ca_location::{is_reachable, on_node, rotation_files};
-
-pub(crate) const FILE: &str = "ca-rotation.pem";
 
 /// The file of a rotation that is under way, unless its host is down.
 pub(crate) fn rotation_file(spec: &Cluster) -> Result<Option<HostPath>, FileError> {
@@ -40,7 +39,7 @@ pub(crate) fn rotation_place(spec: &Cluster) -> Result<CaFiles, FileError> {
 
 fn file_beside(spec: &Cluster, ca: &CaFiles) -> Result<Option<HostPath>, FileError> {
     let (node, key) = locate(spec, &ca.key);
-    let file = node.path(key.with_file_name(FILE));
+    let file = node.path(key.with_file_name(CA_ROTATION_FILE));
     Ok((is_reachable(spec, &ca.key) && stat::exists(&file)?).then_some(file))
 }
 
@@ -82,7 +81,7 @@ mod tests {
         assert!(rotation_file(&spec).unwrap().is_none());
         for host in ["m2", "m1"] {
             files::ensure_dir(directory(host), 0o700).unwrap();
-            files::write_atomic(directory(host).join(FILE), b"", 0o600).unwrap();
+            files::write_atomic(directory(host).join(CA_ROTATION_FILE), b"", 0o600).unwrap();
             assert_eq!(key(), directory(host).join("ca.key"));
             assert!(rotation_file(&spec).unwrap().is_some());
         }

@@ -23,7 +23,12 @@ impl phases::Phase for Phase {
         if *self == Self::EtcdCertificates && run.rebuild.request.issues_etcd_certificates() {
             let mut facts = etcd::creation_facts(&run.apply, &run.facts.external);
             facts.apply.nodes = run.bare.as_ref().map(|bare| bare.facts.clone());
-            let authority = etcd::add_certificates(&run.apply, &mut facts)?;
+            let mut authority = etcd::add_certificates(&run.apply, &mut facts)?;
+            let backup = &run.rebuild.request.backup;
+            // The applications may still have only the old CA.
+            if let (Some(authority), Some(_)) = (&mut authority, backup.etcd_ca_rotation()) {
+                authority.add_cross(&backup.certificates());
+            }
             let plan = creation::Phase::Certificates.plan(&run.apply.planning(), &facts)?;
             let mut planned = run.with_context(*self, plan);
             planned.context.authority = authority;

@@ -14,6 +14,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, parallel_map, program, stat, transfer};
 use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::backup_files::CA_ROTATION_FILE;
 use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, saved_signers, signer_in};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::etcd::{MemberInfo, MemberView};
@@ -373,12 +374,17 @@ fn of_operator(spec: &Cluster, cluster_file: &Path, peer_ca_key: Option<HostPath
         name
     });
     let ca = ca_files(&spec.pki);
+    let rotation = spec.hosts.resolve(&ca.key.with_file_name(CA_ROTATION_FILE));
     let [certificate, key] = [ca.cert, ca.key].map(|path| spec.hosts.resolve(&path));
     let signer = signer_in(files::read(&certificate).ok().as_deref());
     if let Some(signer) = signer.filter(|_| stat::has_content(&key).unwrap_or(false)) {
         let names = ["/etcd-ca.crt", "/etcd-ca.key"].map(PathBuf::from);
         for (name, source) in names.iter().zip([certificate, key]) {
             add(name.clone(), source, FilePurpose::Model);
+        }
+        if stat::has_content(&rotation).unwrap_or(false) {
+            let name = Path::new("/").join(CA_ROTATION_FILE);
+            add(name, rotation, FilePurpose::Model);
         }
         listed.host.etcd_ca = Some(names);
         let name = SavedFiles::ETCD_SIGNER.to_owned();

@@ -10,7 +10,9 @@ use etcdha_formats::snapshot::saved_files::{
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{program, stat};
-use etcdha_inventory::backup_files::{ETCD_MANIFEST, SIGNERS, is_foreign_manifest, signer_in};
+use etcdha_inventory::backup_files::{
+    CA_ROTATION_FILE, ETCD_MANIFEST, SIGNERS, is_foreign_manifest, signer_in,
+};
 use etcdha_inventory::certificate_files::ETCD;
 use etcdha_inventory::needed_files::kubeadm::APISERVER_CERTIFICATE;
 use etcdha_inventory::needed_files::{FileKind, NeededFile, NeededFiles, Sharing};
@@ -19,6 +21,7 @@ use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::{KubernetesVersion, PkiSpec, Sha256, file_text, hex};
+use etcdha_pki::inspect::certificates;
 use etcdha_pki::{RevocationList, key_beside};
 
 use crate::certs::retired;
@@ -140,6 +143,17 @@ impl<'a> Listing<'a> {
         if !self.add(certificate, FilePurpose::Model)? {
             return Ok(());
         }
+        self.add(
+            &certificate.with_file_name(CA_ROTATION_FILE),
+            FilePurpose::Model,
+        )?;
+        // During a rotation, its chain has the only copy of the cross certificate.
+        if let Some(served) = setup.file("cert-file")
+            && certificates(&self.node.read(served)?.unwrap_or_default())
+                .is_ok_and(|it| it.len() > 1)
+        {
+            self.add(served, FilePurpose::Model)?;
+        }
         let stem = certificate.file_stem().unwrap_or_default().display();
         // These are the names that kubeadm and cfssl give to a key.
         for name in [format!("{stem}.key"), format!("{stem}-key.pem")] {
@@ -220,7 +234,7 @@ pub(crate) fn of_master(
         listing.require(&list.place_of(public), FilePurpose::Shared)?;
         listing.require(&list.place_of(private), FilePurpose::Shared)?;
     }
-    for path in retired::cross_files(node, &list.certificates_dir)? {
+    for path in retired::files_of_rotations(node, &list.certificates_dir)? {
         listing.add(&path, FilePurpose::Shared)?;
     }
     listing.host.signers = signers_of(node, apiserver)?;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::saved_files::{FilePurpose, Missing, Origin};
 use etcdha_inventory::backup_files::{
-    KUBERNETES_SIGNER, OpenedFile, OpenedFiles, is_foreign_manifest, is_signers_file,
-    saved_signers, signers_in, unusable_keys,
+    CA_ROTATION_FILE, KUBERNETES_SIGNER, OpenedFile, OpenedFiles, is_foreign_manifest,
+    is_signers_file, saved_signers, signers_in, unusable_keys,
 };
 use etcdha_inventory::host_files::certificates_dir;
 use etcdha_inventory::needed_files::OtherPod;
@@ -118,6 +118,13 @@ pub struct CaPlace {
     pub holder: Option<NodeName>,
     /// The certificate and the key.
     pub paths: [PathBuf; 2],
+}
+
+impl CaPlace {
+    pub(super) fn rotation_file(&self) -> PathBuf {
+        let [_, key] = &self.paths;
+        key.with_file_name(CA_ROTATION_FILE)
+    }
 }
 
 /// Chooses the place of etcd's CA, unless the `named` files are still of use. The host that the
@@ -251,7 +258,9 @@ pub(super) fn of_etcd_ca(
         None => Disk::of_operator(inventory)?,
     };
     let [cert_path, key_path] = &place.paths;
-    let files = vec![to_put(key_path, 0o600, key), to_put(cert_path, 0o644, cert)];
+    let mut files = vec![to_put(key_path, 0o600, key), to_put(cert_path, 0o644, cert)];
+    let rotation = request.backup.etcd_ca_rotation();
+    files.extend(rotation.map(|it| to_put(&place.rotation_file(), 0o600, it)));
     disk.put(files, |_| "etcd's CA from the backup".to_owned())
 }
 

@@ -241,13 +241,12 @@ impl RebuildRequest {
         if let Some((holder, path)) = marker_location(spec) {
             add(&holder.name, vec![path]);
         }
-        match &self.ca_place {
-            Some(CaPlace {
-                holder: Some(name),
-                paths,
-            }) => add(name, paths.to_vec()),
-            Some(place) => paths.on_operator.extend(place.paths.clone()),
-            None => {}
+        if let Some(place) = &self.ca_place {
+            let all = [&place.paths[..], &[place.rotation_file()]].concat();
+            match &place.holder {
+                Some(name) => add(name, all),
+                None => paths.on_operator.extend(all),
+            }
         }
         paths
     }
