@@ -248,12 +248,14 @@ fn request_of_flags(
     session: &Session,
     output: &Output,
 ) -> Result<ApplyRequest, CliError> {
-    let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    let mut file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    let is_named = |name: &NodeName| args.bring_back.contains(&name.to_string());
+    let brought_back = file.checked.spec.include_absent(is_named);
     ensure_declared(&args.bring_back, &file.checked.spec)?;
     let inputs = apply::read_inputs(&file.checked.spec)?;
     let packages = args.packages.open(output)?;
     let mut request = request(file, &args.etcd, args.wait, session)?;
-    request.packages = packages;
+    (request.packages, request.brought_back) = (packages, brought_back);
     (request.inputs, request.ignored_checks) = (inputs, args.ignore_preflight_errors.clone());
     request.add.program = args.existing.program.open()?;
     request.add.allow_two = args.allow_two;
@@ -330,6 +332,7 @@ pub(super) fn default_request(
         ignored_checks: Vec::new(),
         are_absent_named: false,
         remove_again: Vec::new(),
+        brought_back: Vec::new(),
         is_reviewed: false,
         is_continued: run.interrupted().is_some(),
         is_ca_pending: run.interrupted().is_some_and(has_yet_to_make_ca),

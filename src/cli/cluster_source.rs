@@ -111,6 +111,16 @@ pub(super) fn load(session: &Session) -> Result<Cluster, CliError> {
     Ok(connect(load_offline(session)?, session))
 }
 
+/// Like [`load`], but the nodes of these names count as members although they are absent.
+///
+/// # Errors
+/// As [`load_offline`].
+pub(super) fn load_including(names: &[&str], session: &Session) -> Result<Cluster, CliError> {
+    let mut spec = load_offline(session)?;
+    spec.include_absent(|name| names.contains(&name.as_str()));
+    Ok(connect(spec, session))
+}
+
 /// Like [`load`], for the commands that issue certificates before there is a cluster file.
 ///
 /// # Errors

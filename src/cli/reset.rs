@@ -29,8 +29,8 @@ use super::{apply, cluster_source, etcd};
 ///
 /// Saves a snapshot if etcd is affected, and sets etcd's data aside. Then it removes Kubernetes, the
 /// front end and the proxies, and reverts the preparation of the hosts. Programs and images stay.
-/// While a master remains, the nodes are first drained and taken out of its cluster. You confirm by
-/// typing the cluster's name.
+/// While a master remains, the nodes are first drained and taken out of its cluster, and their entries
+/// get state: absent. You confirm by typing the cluster's name.
 ///
 /// The plan and the progress have one line for each phase. --verbose and -o wide show every step.
 ///
@@ -38,7 +38,7 @@ use super::{apply, cluster_source, etcd};
 ///   $ etcdha reset w2
 ///   $ etcdha reset --snapshot backups/
 ///
-/// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied
+/// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied, 5 a problem remains
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ResetArgs {
@@ -72,36 +72,42 @@ pub(super) struct ResetArgs {
     etcd: EtcdArgs,
 }
 
-struct ResetReport(v1::ResetResult);
+struct ResetReport {
+    result: v1::ResetResult,
+    ends_cluster: bool,
+}
 
 impl Report for ResetReport {
     const KIND: &'static str = "ResetResult";
 
     fn document(&self) -> impl Serialize {
-        &self.0
+        &self.result
     }
 
     fn page(&self, page: &mut Page) {
-        let Some(receipt) = &self.0.receipt else {
+        let Some(receipt) = &self.result.receipt else {
             page.line("Nothing to do.");
             return;
         };
         page.line(
             "Done. Reboot the hosts to clear what kube-proxy and the network plugin have set up.",
         );
-        if let Some(snapshot) = &self.0.snapshot {
+        if let Some(snapshot) = &self.result.snapshot {
             page.line(format!("Snapshot: {}", sanitize(snapshot)));
         }
-        page.hint(format!(
-            "They are still in the cluster file, so {} would set them up again.",
+        let again = if self.ends_cluster {
             WorkflowRequest::Apply
-        ));
+        } else {
+            WorkflowRequest::BringBack("NODE".to_owned())
+        };
+        page.hint(format!("To set them up again: {again}"));
         page.hint(format!("Receipt: {receipt}"));
     }
 }
 
 pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outcome {
-    let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    let mut file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    (file.checked.spec).include_absent(|name| args.nodes.contains(name));
     cluster_source::ensure_known_nodes(&args.nodes, &file.checked.spec)?;
     let mut request = apply::request(file, &args.etcd, args.wait, session)?;
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
@@ -133,10 +139,14 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
                 Ok(())
             });
         }
-        let changed = change.run_phases(output, async |active, events| {
-            reset.apply(active, events).await
+        let ends_cluster = reset.ends_cluster;
+        if ends_cluster {
+            change = change.without_ending();
+        }
+        let changed = change.run_with_ending(output, async |active, events| {
+            Ok((reset.apply(active, events).await?, ()))
         });
-        let receipt = match changed.await? {
+        let receipt = match Box::pin(changed).await? {
             Changed::DryRun => return Ok(ExitCode::Done),
             Changed::Nothing => None,
             Changed::Applied(finished) => Some(finished.receipt.display().to_string()),
@@ -150,7 +160,10 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
             snapshot,
             receipt,
         };
-        output.emit(&ResetReport(result))?;
+        output.emit(&ResetReport {
+            result,
+            ends_cluster,
+        })?;
         Ok::<_, CliError>(ExitCode::Done)
     })?
 }

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 use etcdha_model::{ClientUrl, MemberSpec};
+use serde_json::{Value, json};
 
 use super::EtcdSettings;
 use super::patch::content_end;
@@ -141,6 +142,49 @@ pub fn with_new_member(text: &str, member: &MemberSpec) -> Option<String> {
     )
 }
 
+/// Returns the cluster file in which the entry `old` has the state, the roles and the topology of `new`.
+pub fn with_changed_member(text: &str, old: &MemberSpec, new: &MemberSpec) -> Option<String> {
+    let fields = |member: &MemberSpec| {
+        let roles = member.roles.iter().map(|role| role.as_str());
+        [
+            ("topology", member.topology.map(|it| json!(it.as_str()))),
+            ("roles", Some(Value::from_iter(roles))),
+            ("state", member.state.map(|it| json!(it.as_str()))),
+        ]
+    };
+    let mut text = text.to_owned();
+    for ((key, before), (_, after)) in fields(old).into_iter().zip(fields(new)) {
+        if before == after {
+            continue;
+        }
+        let tree = parse(text.as_bytes()).ok()?;
+        let entry = member(&tree, old.name.as_str())?;
+        text = without_key(&tree, entry, key)?;
+        if let Some(value) = after {
+            text = with_member_field(&text, old.name.as_str(), key, &value)?;
+        }
+    }
+    Some(text)
+}
+
+/// Adds a field right after a member's name. At the end of the entry, it would go to the entry before
+/// if a script deletes the lines that it knows.
+fn with_member_field(text: &str, name: &str, field: &str, value: &Value) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let entry = member(&tree, name)?;
+    let value = write_flow(&Yaml::of(value)?, tree.is_flow(tree.root()));
+    let field = format!("{}: {value}", word(&tree, field));
+    let end = tree.node(unshared(&tree, entry, "name")?).span.end;
+    if tree.is_flow(entry) {
+        return replaced(&tree, end..end, &format!(", {field}"));
+    }
+    let (at, indent) = (
+        line_end(&tree, end),
+        indent_of(&tree, key(&tree, entry, "name")?),
+    );
+    replaced(&tree, at..at, &(new_line(&tree, indent) + &field))
+}
+
 /// Returns the cluster file with `name` set in a top-level section, which may be missing or empty.
 pub fn with_setting(text: &str, section: &str, name: &str, value: &str) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
@@ -148,12 +192,7 @@ pub fn with_setting(text: &str, section: &str, name: &str, value: &str) -> Optio
 }
 
 /// Like [`with_setting`], for a value that may be a list or a map. It is written on one line.
-pub fn with_field(
-    text: &str,
-    section: &str,
-    name: &str,
-    value: &serde_json::Value,
-) -> Option<String> {
+pub fn with_field(text: &str, section: &str, name: &str, value: &Value) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
     let yaml = write_flow(&Yaml::of(value)?, tree.is_flow(tree.root()));
     with_entry(&tree, section, name, &yaml)
@@ -200,7 +239,7 @@ pub fn with_binary(text: &str, path: &str) -> Option<String> {
 pub fn with_extra_args(text: &str, settings: &EtcdSettings) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
     let item = |(name, value): (&String, &String)| {
-        let value = serde_json::Value::from(value.as_str());
+        let value = Value::from(value.as_str());
         format!(
             "{{{}: {}, {}: {value}}}",
             word(&tree, "name"),
@@ -328,14 +367,19 @@ pub(crate) fn without_entry(text: &str, section: Option<&str>, name: &str) -> Op
     let Some(mapping) = mapping.filter(|mapping| tree.get(*mapping, name).is_some()) else {
         return Some(text.to_owned());
     };
-    let entries = tree.entries(mapping);
     if let Some(section) = section
-        && entries.len() == 1
+        && tree.entries(mapping).len() == 1
     {
         return without_entry(text, None, section);
     }
-    let position = entries.iter().position(|(key, _)| tree.key(*key) == name)?;
-    let span = entry_span(&tree, entries[position].0, unshared(&tree, mapping, name)?)?;
+    without_key(&tree, mapping, name)
+}
+
+fn without_key(tree: &Tree, mapping: NodeId, name: &str) -> Option<String> {
+    let Some(found) = key(tree, mapping, name) else {
+        return Some(tree.text().to_owned());
+    };
+    let span = entry_span(tree, found, unshared(tree, mapping, name)?)?;
     let (before, after) = (tree.text().get(..span.start)?, tree.text().get(span.end..)?);
     if tree.is_flow(mapping) {
         // The comma after it goes too, or for the last entry the one before it.
@@ -349,7 +393,12 @@ pub(crate) fn without_entry(text: &str, section: Option<&str>, name: &str) -> Op
         return Some([before, after].concat());
     }
     let next_line = after.split_once('\n').map_or("", |(_, rest)| rest);
-    Some([before.trim_end_matches(' '), next_line].concat())
+    let line = before.trim_end_matches(' ');
+    // The next key takes the place after the dash of a list's item.
+    if line.ends_with('-') {
+        return Some([before, next_line.trim_start_matches(' ')].concat());
+    }
+    Some([line, next_line].concat())
 }
 
 /// The bytes from a key to the end of its value, or to its colon if it has none.

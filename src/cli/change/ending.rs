@@ -35,7 +35,7 @@ impl<'a> Change<'a> {
         if let Some(session) = session {
             if !is_work_done {
                 self.plan.add_detail(ending.announcement());
-            } else if let Some(prepared) = prepare(&ending, session)? {
+            } else if let Some(prepared) = Box::pin(prepare(&ending, session)).await? {
                 // An earlier run was killed after its own work.
                 self.plan.append_phase(prepared.preview().await);
             }
@@ -47,12 +47,16 @@ impl<'a> Change<'a> {
                 (active, outcome) = work(active, events).await?;
                 result = Some(outcome);
             }
-            let warnings = match session.map(|session| prepare(&ending, session)) {
-                Some(Ok(Some(prepared))) => Box::pin(prepared.apply(&mut active, events)).await?,
-                Some(Err(error)) => Vec::from_iter(
+            let prepared = match session {
+                Some(session) => Box::pin(prepare(&ending, session)).await,
+                None => Ok(None),
+            };
+            let warnings = match prepared {
+                Ok(Some(prepared)) => Box::pin(prepared.apply(&mut active, events)).await?,
+                Ok(None) => Vec::new(),
+                Err(error) => Vec::from_iter(
                     (ending.dependents.iter()).map(|it| it.warning(&error.one_line())),
                 ),
-                Some(Ok(None)) | None => Vec::new(),
             };
             active.finish(events);
             for warning in warnings {
@@ -72,7 +76,7 @@ impl<'a> Change<'a> {
 }
 
 /// Reads the cluster file again, because the command may have edited it. Returns `None` without one.
-fn prepare(ending: &Ending, session: &Session) -> Result<Option<EndingRun>, CliError> {
+async fn prepare(ending: &Ending, session: &Session) -> Result<Option<EndingRun>, CliError> {
     let Some(file) = cluster_source::read(session)? else {
         return Ok(None);
     };
@@ -81,6 +85,6 @@ fn prepare(ending: &Ending, session: &Session) -> Result<Option<EndingRun>, CliE
     let unset = EtcdArgs::augment_args(clap::Command::new("")).get_matches_from([""]);
     let flags = EtcdArgs::from_arg_matches(&unset).map_err(|it| CliError::usage(it.to_string()))?;
     let request = apply::default_request(spec, &file.path, &flags, WAIT, session)?;
-    let prepared = EndingRun::new(ending.clone(), request, &session.run);
+    let prepared = EndingRun::new(ending.clone(), request, &session.run).await;
     prepared.map(Some).map_err(etcd::observe_error)
 }

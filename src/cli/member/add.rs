@@ -213,6 +213,7 @@ type Undeclared = Option<(PathBuf, Vec<MemberSpec>)>;
 /// Loads the cluster, together with the hosts that were named with their addresses.
 fn load(args: &AddArgs, session: &Session) -> Result<(ClusterSpec, Undeclared), CliError> {
     let mut spec = cluster_source::load_offline(session)?;
+    spec.include_absent(|name| args.nodes.iter().any(|node| node.name() == name));
     let mut added = Vec::new();
     for node in &args.nodes {
         let NewMember::WithAddress(flag) = node else {

@@ -2,6 +2,8 @@
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::Context;
+use etcdha_planner::commands::add::postponed_restart;
+use etcdha_workflow::member::master_without_member;
 use etcdha_workflow::member::phases::{MemberChange, Summary};
 use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::{Cluster, ObserveError};
@@ -11,7 +13,7 @@ use super::{add, remove};
 use crate::cli::change::{Change, Changed, Scope, checking};
 use crate::cli::error::CliError;
 use crate::cli::etcd;
-use crate::cli::output::Output;
+use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
@@ -36,6 +38,7 @@ pub(in crate::cli) fn run(
             Scope::cluster(spec),
         );
         let change = change.with_targets(planned.targets.clone());
+        let postponed = postponed_restart(&planned.plan).map(|reason| sanitize(reason).to_string());
         let (results, receipt) = if planned.plan.is_empty() {
             // Without steps, each phase still reports what it has found.
             if let Changed::DryRun = change.run(Context::default(), output).await? {
@@ -64,12 +67,17 @@ pub(in crate::cli) fn run(
                 Summary::Add(summary) => {
                     output.emit(&add::report(spec, &access, summary, &result, shown).await?)?;
                 }
-                Summary::Remove(summary) => output.emit(&remove::RemovalReport {
-                    cluster: &spec.name,
-                    summary,
-                    availability: result.availability,
-                    receipt: shown,
-                })?,
+                Summary::Remove(summary) => {
+                    output.emit(&remove::RemovalReport {
+                        cluster: &spec.name,
+                        summary,
+                        availability: result.availability,
+                        receipt: shown,
+                    })?;
+                    if let Some(warning) = master_without_member(spec, summary) {
+                        output.left_work(warning);
+                    }
+                }
                 Summary::Clean(summary) => {
                     if let Some(hint) = remove::clean_later(summary) {
                         output.note(hint);
@@ -77,6 +85,9 @@ pub(in crate::cli) fn run(
                 }
                 Summary::Unprepare(_) | Summary::Apply => {}
             }
+        }
+        if let Some(reason) = postponed {
+            output.left_work(reason);
         }
         Ok(still_prepared)
     })?

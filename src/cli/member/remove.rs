@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_clients::etcd::AvailabilityReport;
 use etcdha_model::request::RemoveRequest;
-use etcdha_model::request::{Query, Request};
+use etcdha_model::request::Request;
 use etcdha_model::{NodeName, counted};
 use etcdha_planner::commands::remove::{COMMAND, RemoveSummary};
 use etcdha_workflow::Cluster;
@@ -30,14 +30,15 @@ use crate::cli::session::Session;
 /// First, apiservers that use the member are pointed at the others, and leadership moves away from
 /// it. Then it leaves the cluster, its etcd is stopped, and its manifest and data are set aside on
 /// the host. A host that runs only etcd also loses its backup jobs, the store's credentials and its
-/// keys, unless it has the last copy of one. A removal after which the next failure would stop all
-/// writes is refused. If the host is down, run `etcdha node clean` once it is back.
+/// keys, unless it has the last copy of one. Its entry in the cluster file gets state: absent. A
+/// removal after which the next failure would stop all writes is refused. If the host is down, run
+/// `etcdha node clean` once it is back.
 ///
 /// Example:
 ///   $ etcdha member remove m2 --dry-run
 ///   $ etcdha member remove 8e9e05c52164694d
 ///
-/// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied
+/// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied, 5 a problem remains
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RemoveArgs {
@@ -134,12 +135,6 @@ impl Report for RemovalReport<'_> {
         if let Some(hint) = clean_later(self.summary) {
             page.hint(hint);
         }
-        if self.summary.is_surplus && self.receipt.is_some() {
-            page.hint(format!(
-                "Next: take it out of the cluster file; then {}",
-                Query::Status
-            ));
-        }
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }
@@ -154,7 +149,7 @@ pub(super) fn clean_later(summary: &RemoveSummary) -> Option<String> {
 }
 
 pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster_source::load(session)?;
+    let spec = cluster_source::load_including(&[&args.who], session)?;
     let mut removal = args.common.removal(&spec, &args.how, args.wait);
     // A repair removes a member only to add it again, so its host keeps its keys and jobs.
     removal.rejoins = session.run.is_by_doctor();

@@ -77,7 +77,8 @@ impl ReplaceArgs {
 }
 
 pub(super) fn run(args: &ReplaceArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster_source::load(session)?;
+    let names = Vec::from_iter(args.with.iter().chain([&args.who]).map(NodeName::as_str));
+    let spec = cluster_source::load_including(&names, session)?;
     let new = etcd_member(&spec, args.with.as_ref().unwrap_or(&args.who))?;
     let old = cluster_source::known_node(&args.who, &spec)?;
     let remove = args

@@ -13,7 +13,7 @@ use etcdha_workflow::{Cluster, node};
 use serde::Serialize;
 
 use crate::cli::change::{Change, Scope};
-use crate::cli::cluster_source::{load, load_optional_offline, ssh_error};
+use crate::cli::cluster_source::{load_including, load_optional_offline, ssh_error};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::{CommonArgs, clean_hosts};
@@ -164,7 +164,8 @@ fn clean_up(
     }
     let common = &args.common;
     let mut failed = Vec::new();
-    let cleaned = load(session).and_then(|mut cluster| {
+    let named = Vec::from_iter(args.hosts.iter().map(String::as_str));
+    let cleaned = load_including(&named, session).and_then(|mut cluster| {
         cluster.members.extend(undeclared);
         if !names.is_empty() {
             match clean_hosts(&cluster, &names, prepared.clone(), common, session, output) {
@@ -201,7 +202,14 @@ fn former_members(
             SshDestination::parse(host)
                 .is_some_and(|it| it.host == name.as_str() || it.host == address.to_string())
         };
-        if let Some(destination) = args.hosts.iter().find(is_its) {
+        let absent = spec.absent.iter().find(|entry| entry.name == name);
+        if let Some(entry) = absent.filter(|_| args.hosts.is_empty()) {
+            names.push(name);
+            undeclared.push(MemberSpec {
+                state: None,
+                ..entry.clone()
+            });
+        } else if let Some(destination) = args.hosts.iter().find(is_its) {
             names.push(name.clone());
             undeclared.push(MemberSpec {
                 ssh: Some(destination.clone()),

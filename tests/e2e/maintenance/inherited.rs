@@ -166,12 +166,6 @@ fn a_copy_of_the_ca_serves_while_its_host_is_off_and_after_it_has_left() {
     );
 
     etcdha(hosts, 0, "member remove e1 --yes");
-    edit(
-        hosts,
-        "etcdha.yaml",
-        "  - name: e1\n",
-        "  - name: e1\n    state: absent\n",
-    );
     expire(e2, &format!("{PKI}/server.crt"), &e3.path(PKI).join("ca"));
     let expired = read(e2, "server.crt");
     etcdha(hosts, 0, "certs renew --all --yes");

@@ -160,6 +160,13 @@ fn a_member_without_its_data_is_replaced_and_not_restarted() {
     cluster.assert_word("first");
 }
 
+/// Removes e3, and goes on with a cluster file that still lists it, as another operator would.
+fn remove_e3_elsewhere(hosts: &Masters) {
+    let file = fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
+    etcdha(hosts, 0, "member remove e3 --yes");
+    hosts.operator().write("etcdha.yaml", &file).unwrap();
+}
+
 #[test]
 fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
     let cluster = discovered(Layout::Etcdadm);
@@ -167,7 +174,7 @@ fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
     let old = read(e3, "ca.crt").remove(0);
     copy_client(hosts.host("e2"));
     e3.power_off().unwrap();
-    etcdha(hosts, 0, "member remove e3 --yes");
+    remove_e3_elsewhere(hosts);
     e3.power_on().unwrap();
     let commands = ["renew-ca --validity 30y", "rotate etcd-ca"]
         .map(|it| format!("certs {it} --allow-quorum-risk --yes"));
@@ -188,12 +195,29 @@ fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
 }
 
 #[test]
+fn a_host_that_was_off_during_its_removal_and_a_rotation_comes_back() {
+    let cluster = discovered(Layout::Etcdadm);
+    let (hosts, e3) = (&cluster.hosts, cluster.hosts.host("e3"));
+    let old = read(e3, "ca.crt").remove(0);
+    copy_client(hosts.host("e2"));
+    e3.power_off().unwrap();
+    etcdha(hosts, 0, "member remove e3 --yes");
+    etcdha(hosts, 0, "certs rotate etcd-ca --allow-quorum-risk --yes");
+    e3.power_on().unwrap();
+    etcdha(hosts, 0, "node clean e3 --yes");
+    assert_has(&etcdha(hosts, 3, "member add e3 --yes"), "move it away");
+    shell(e3, &format!("mv {PKI}/ca.crt /root"));
+    etcdha(hosts, 0, "member add e3 --replace-certificates --yes");
+    assert_rotated(&cluster, &old);
+}
+
+#[test]
 fn a_renewal_does_not_start_a_former_member_that_has_kept_its_data() {
     let cluster = discovered(Layout::Etcdadm);
     let (hosts, e3) = (&cluster.hosts, cluster.hosts.host("e3"));
     shell(e3, "systemctl disable etcd");
     e3.power_off().unwrap();
-    etcdha(hosts, 0, "member remove e3 --yes");
+    remove_e3_elsewhere(hosts);
     let ca = hosts.host("e1").path(PKI).join("ca");
     expire(hosts.host("e2"), &format!("{PKI}/peer.crt"), &ca);
     // The host that is off may have an expired certificate too.

@@ -23,7 +23,8 @@ pub(super) fn run(masters: &Masters) {
 /// m3 stays a master, but its etcd member is removed.
 fn one_whose_member_leaves_asks_the_others(masters: &Masters) {
     let remove = ["member", "remove", "m3", "--allow-quorum-risk", "--yes"];
-    masters.run_expecting(0, &remove);
+    let said = masters.run_expecting(5, &remove).stderr;
+    assert!(said.contains("without its member"), "{said}");
     assert_eq!(masters.servers("m3"), masters.urls(&["m1", "m2"]));
     for name in ["m1", "m2"] {
         assert!(!masters.servers(name).contains(&masters.urls(&["m3"])));

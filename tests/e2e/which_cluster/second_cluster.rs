@@ -154,7 +154,7 @@ async fn a_member_starts_empty_after_a_restore(cluster: &Cluster, stock: &str) {
     let advises = || complaint(cluster).contains("etcdha member replace m1");
     wait::until_true("the advice to replace m1", TIMEOUT, advises).unwrap();
     let replaced = cluster.run_expecting(0, &["member", "replace", "m1", "--yes"]);
-    assert!(replaced.stderr.contains("1  stop it"), "{replaced:?}");
+    assert!(replaced.stdout.contains("1  stop it"), "{replaced:?}");
     cluster.wait_healthy();
 }
 

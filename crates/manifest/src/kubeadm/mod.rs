@@ -14,6 +14,7 @@ mod combine;
 pub mod component;
 mod error;
 mod etcd;
+mod etcd_servers;
 mod init;
 mod join;
 pub mod kube_proxy;

@@ -300,6 +300,34 @@ impl ClusterSpec {
         spec
     }
 
+    /// Lets the absent nodes that are chosen count as members, for a command that names them. Returns
+    /// their entries as they are now.
+    pub fn include_absent(&mut self, is_chosen: impl Fn(&NodeName) -> bool) -> Vec<MemberSpec> {
+        let chosen = self.absent.extract_if(.., |it| is_chosen(&it.name));
+        let included = Vec::from_iter(chosen.map(|it| MemberSpec { state: None, ..it }));
+        self.members.extend(included.iter().cloned());
+        included
+    }
+
+    /// Replaces the entry of the same name, or adds one.
+    pub fn set_entry(&mut self, entry: MemberSpec) {
+        let (list, other) = if entry.is_absent() {
+            (&mut self.absent, &mut self.members)
+        } else {
+            (&mut self.members, &mut self.absent)
+        };
+        other.retain(|it| it.name != entry.name);
+        match list.iter_mut().find(|it| it.name == entry.name) {
+            Some(known) => *known = entry,
+            None => list.push(entry),
+        }
+    }
+
+    /// Returns all entries of the cluster file, also the absent ones.
+    pub fn entries(&self) -> impl Iterator<Item = &MemberSpec> {
+        self.members.iter().chain(&self.absent)
+    }
+
     /// The member of that name.
     pub fn member(&self, name: &NodeName) -> Option<&MemberSpec> {
         self.members.iter().find(|member| &member.name == name)
@@ -462,7 +490,7 @@ impl MemberSpec {
         }
     }
 
-    pub(super) fn is_absent(&self) -> bool {
+    pub fn is_absent(&self) -> bool {
         self.state == Some(MemberState::Absent)
     }
 

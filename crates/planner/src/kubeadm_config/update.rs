@@ -1,6 +1,6 @@
 //! Merges the cluster file's settings into the ConfigMap `kubeadm-config`.
 
-use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeadmApi};
 use etcdha_model::{ClusterSpec, NodeName, Refusal, RefusalId, Topology, counted, without_secret};
 use etcdha_steps::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 
@@ -40,7 +40,9 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
     let rendered = render_kubeadm_config(&request).map_err(|error| by_hand(error.to_string()))?;
     let first = rendered.text.split("\n---\n").next().unwrap_or_default();
     let (desired, _) = ClusterConfiguration::parse(first).map_err(by_hand)?;
-    let after = live.merge(&desired).map_err(by_hand)?;
+    live.merge(&desired).map_err(by_hand)?;
+    drop_former_members(&mut live, api, &spec)?;
+    let after = live.text().map_err(by_hand)?;
     Ok(plan_of(&spec, config, &live, after))
 }
 
@@ -48,14 +50,24 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
 /// of the next certificate that it makes.
 pub(crate) fn plan_names(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
     let config = observed.config.as_ref().map_err(|why| unread(why))?;
-    let (mut live, _) = ClusterConfiguration::parse(&config.before).map_err(by_hand)?;
+    let (mut live, api) = ClusterConfiguration::parse(&config.before).map_err(by_hand)?;
     live.add_apiserver_names(&spec.apiserver.cert_sans)
         .map_err(by_hand)?;
+    drop_former_members(&mut live, api, spec)?;
     if live.changes.is_empty() {
         return Ok(Plan::default());
     }
     let after = live.text().map_err(by_hand)?;
     Ok(plan_of(spec, config, &live, after))
+}
+
+fn drop_former_members(
+    live: &mut ClusterConfiguration,
+    api: KubeadmApi,
+    spec: &ClusterSpec,
+) -> Result<(), Refusal> {
+    let members = Vec::from_iter(spec.etcd_members().map(|it| spec.client_url(it)));
+    live.drop_former_members(api, &members).map_err(by_hand)
 }
 
 pub(crate) fn by_hand(mut why: String) -> Refusal {

@@ -3,16 +3,21 @@
 use etcdha_clients::apiserver::pods_older_than_root_ca;
 use etcdha_clients::etcd::observe_settled;
 use etcdha_engine::{Context, Events, Failure, error_chain};
-use etcdha_host::{parallel_map, stat};
+use etcdha_host::{files, parallel_map, stat};
+use etcdha_inventory::applied::AppliedState;
+use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{MemberSpec, Role, Section};
+use etcdha_model::{FileText, MemberSpec, Role, Section};
 use etcdha_planner::commands::apply::backups;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::commands::apply::facts::no_apiserver;
-use etcdha_planner::commands::ending::kubeadm::{MasterPods, ReleaseEdit, plan_settings};
+use etcdha_planner::commands::ending::kubeadm::{
+    MasterPods, ReleaseEdit, plan_etcd_servers, plan_settings,
+};
 use etcdha_planner::commands::ending::{self, Dependent, Ending};
+use etcdha_planner::guards::known::unreadable;
 use etcdha_planner::kubeadm_config::unread;
 use etcdha_planner::kubeadm_config::update::Observed;
 use etcdha_planner::member_files::etcd_manifest;
@@ -20,8 +25,10 @@ use etcdha_steps::{KUBELET_CONF, Plan, UpdateKubeadmConfig};
 
 use super::{ApplyRequest, observe, preflight, setup};
 use crate::collect::observe_kubernetes;
+use crate::hosts::ca_location::fall_back_to_copy;
 use crate::hosts::{applied, identity};
 use crate::kubeadm::update::etcd_pods;
+use crate::member::declare;
 use crate::run::{ActiveRun, Run, RunError};
 use crate::{Cluster, ObserveError};
 
@@ -30,6 +37,13 @@ pub struct EndingRun {
     ending: Ending,
     request: ApplyRequest,
     pods: MasterPods,
+    /// The entries that the cluster file has to get, or why they are not known.
+    entries: Result<Vec<MemberSpec>, String>,
+    /// The entries of the hosts that have left.
+    departed: Vec<MemberSpec>,
+    record: AppliedState,
+    /// The sections of the cluster file that are in effect, whatever the record says.
+    in_effect: Vec<Section>,
 }
 
 impl EndingRun {
@@ -37,17 +51,33 @@ impl EndingRun {
     ///
     /// # Errors
     /// The masters' manifests can't be read.
-    pub fn new(ending: Ending, mut request: ApplyRequest, run: &Run) -> Result<Self, ObserveError> {
+    pub async fn new(
+        ending: Ending,
+        mut request: ApplyRequest,
+        run: &Run,
+    ) -> Result<Self, ObserveError> {
         let mut cluster = request.spec.clone();
-        let pods = master_pods(&cluster)?;
+        let entries = Box::pin(changed_entries(&ending, &request)).await;
+        for entry in entries.iter().flatten() {
+            cluster.set_entry(entry.clone());
+        }
+        let departed = cluster.absent.iter().filter(|it| ending.has_left(it));
+        let departed = departed.cloned().collect();
+        let (pods, record) = (master_pods(&cluster)?, applied::read(&cluster));
         let mut in_effect = run.applied_sections();
         in_effect.extend(pods.have_settings_of(&cluster).then_some(Section::Etcd));
-        cluster.spec = ending::without_edits(&cluster, &applied::read(&cluster), &in_effect);
+        cluster.spec = ending::without_edits(&cluster, &record, &in_effect);
+        // `pki.ca` may name a host that has just left.
+        fall_back_to_copy(&mut cluster);
         request.set_spec(cluster);
         Ok(Self {
             ending,
             request,
             pods,
+            entries: entries.map_err(|error| error_chain(&error)),
+            departed,
+            record,
+            in_effect,
         })
     }
 
@@ -101,22 +131,33 @@ impl EndingRun {
 
     async fn plan(&self, dependent: Dependent) -> Result<Plan, ObserveError> {
         let spec = &self.request.spec;
-        if dependent == Dependent::BackupJobs {
-            let request = self.with_joined_hosts(true)?;
-            let jobs = setup::backup_jobs(&request, None)?;
-            return Ok(backups::keep_in_step(
-                &request.spec,
-                &jobs,
-                &self.ending.joined,
-            )?);
-        }
-        if dependent == Dependent::Endpoint && shared_endpoint(spec).is_none() {
-            return Ok(Plan::default());
+        match dependent {
+            Dependent::ClusterFile => return self.plan_entries(),
+            Dependent::BackupJobs => return self.plan_backup_jobs(),
+            Dependent::Removals if self.departed.is_empty() => return Ok(Plan::default()),
+            Dependent::FrontEnds if spec.frontend.vip.is_none() => return Ok(Plan::default()),
+            Dependent::Endpoint if shared_endpoint(spec).is_none() => return Ok(Plan::default()),
+            _ => {}
         }
         let Some(config) = self.kubeadm_config().await? else {
             return Ok(Plan::default());
         };
         match dependent {
+            Dependent::Removals => {
+                let mut request = self.with_joined_hosts(false)?;
+                request.spec.absent.clone_from(&self.departed);
+                let facts = Box::pin(observe::observe(&request)).await?;
+                Ok(ending::record_removals(&facts))
+            }
+            Dependent::EtcdServers => Ok(plan_etcd_servers(&config, &self.pods)?),
+            Dependent::FrontEnds => {
+                let request = self.with_joined_hosts(false)?;
+                let facts = Box::pin(observe::observe(&request)).await?;
+                let mut observed = request.facts_about(Some(facts));
+                let parts = [SetupPart::FrontEnds, SetupPart::Proxies];
+                setup::add(&request, &parts, &mut observed)?;
+                Ok(ending::front_ends(&request.planning(), &observed)?)
+            }
             Dependent::Releases => match ReleaseEdit::of(&config, &self.pods)? {
                 Some(edit) => Ok(edit.plan(&self.nodes().await?.1)),
                 None => Ok(Plan::default()),
@@ -141,6 +182,22 @@ impl EndingRun {
                 Ok(if can_write { plan } else { Plan::default() })
             }
         }
+    }
+
+    fn plan_entries(&self) -> Result<Plan, ObserveError> {
+        match self.entries.as_deref() {
+            Ok([]) => Ok(Plan::default()),
+            Ok(entries) => declare::plan(&self.request.file, entries),
+            Err(why) => Err(unreadable("the member list", why.clone()).into()),
+        }
+    }
+
+    fn plan_backup_jobs(&self) -> Result<Plan, ObserveError> {
+        let request = self.with_joined_hosts(true)?;
+        let (spec, text) = (&request.spec, FileText::from(files::read(&request.file)?));
+        let applied = ending::applied_text(&text, &self.record, &self.in_effect, spec);
+        let jobs = setup::backup_jobs(&request, None, applied.as_deref())?;
+        Ok(backups::keep_in_step(spec, &jobs, &self.ending.joined)?)
     }
 
     /// Returns `None` for a cluster that kubeadm has not made.
@@ -192,6 +249,24 @@ impl EndingRun {
         request.set_spec(spec);
         Ok(request)
     }
+}
+
+async fn changed_entries(
+    ending: &Ending,
+    request: &ApplyRequest,
+) -> Result<Vec<MemberSpec>, ObserveError> {
+    if !ending.dependents.contains(&Dependent::ClusterFile) {
+        return Ok(Vec::new());
+    }
+    // The hosts that have left may be down, or may run a second cluster.
+    let mut access = request.etcd()?;
+    let (spec, staying) = (&request.spec, request.spec.etcd_members());
+    let staying = staying.filter(|it| !ending.may_have_left(&it.name));
+    let staying = Vec::from_iter(staying.map(|it| spec.client_url(it)));
+    if !staying.is_empty() {
+        access = access.with_endpoints(staying);
+    }
+    Ok(ending.changed_entries(spec, &observe_settled(&access).await?))
 }
 
 fn cause_if_rolled_back(error: &RunError) -> Option<String> {

@@ -43,6 +43,7 @@ pub(super) async fn plan(
         let holder = holder_of_missing_ca(&spec)?;
         etcd_only::ensure_first_use(holder.as_ref(), request.is_ca_pending)?;
         check_bare_hosts(&mut request, &mut hosts)?;
+        request.declare_brought_back()?;
         let spec = request.spec.clone();
         let bare = etcd::creation_facts(&request, &hosts);
         let (creation, _) = Box::pin(Creation::plan(request, bare)).await?;
@@ -55,6 +56,7 @@ pub(super) async fn plan(
         let course = Course::Create(Box::new(creation));
         return Ok(Planned { plan, spec, course });
     }
+    request.declare_brought_back()?;
     let change = Box::pin(plan_change(request, false)).await?;
     let mut plan = change.plan.clone();
     plan.headline = format!("make cluster {} agree with its file ({size})", spec.name);
@@ -89,12 +91,15 @@ pub(crate) async fn plan_change(
     let differing_fields = fields::check(&request, &observed, is_new)?;
     let ordering = request.ordering(is_new);
     let options = request.rolling().options();
-    let phases = if request.is_restoring {
+    let mut phases = if request.is_restoring {
         // A rebuild has set up the members itself, and leaves their former hosts alone.
         vec![order::Work::Nodes(Stage::Schedule)]
     } else {
         order::of_etcd_only(&ordering, &options, &observed.inventory, &hosts, &absent)?
     };
+    if !is_new && request.declaration.is_some() {
+        phases.insert(0, order::Work::Nodes(Stage::Declare));
+    }
     let mut later = Vec::new();
     if ordering.add.existing.no_restart {
         later = postponed(&ordering, &options, &observed.inventory, false)?;

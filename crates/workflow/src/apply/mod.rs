@@ -42,7 +42,7 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::{Context, Events};
 use etcdha_inventory::nodes::{ClusterNodes, is_node};
 use etcdha_inventory::{Inventory, Part};
-use etcdha_model::{NodeName, Topology, counted};
+use etcdha_model::{MemberSpec, NodeName, Topology, counted};
 use etcdha_planner::Planning;
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::ApplyFacts;
@@ -94,6 +94,8 @@ pub struct ApplyRequest {
     pub are_absent_named: bool,
     /// The absent nodes that leave even if they have joined after an earlier removal.
     pub remove_again: Vec<NodeName>,
+    /// The entries that count as members, and still have `state: absent` in the file.
+    pub brought_back: Vec<MemberSpec>,
     /// True if the operator reads the plan before anything is applied.
     pub is_reviewed: bool,
     /// True if an interrupted run is continued, whose last steps may still be taking effect.
@@ -140,6 +142,15 @@ impl ApplyRequest {
             repaired: self.repaired.clone(),
         };
         Planning::new(&self.spec, &self.add.options(), request)
+    }
+
+    fn declare_brought_back(&mut self) -> Result<(), ObserveError> {
+        if !self.brought_back.is_empty() {
+            let earlier = self.declaration.take();
+            let edit = crate::member::declare::edit(&self.file, earlier, &self.brought_back)?;
+            self.declaration = Some(edit);
+        }
+        Ok(())
     }
 
     fn is_etcd_only(&self) -> bool {
@@ -243,6 +254,7 @@ async fn plan_course(mut request: ApplyRequest) -> Result<Planned, ObserveError>
     if request.repaired.is_none() {
         request.declaration = declare::defaults(&mut spec, &request.file, is_new, &surroundings)?;
     }
+    request.declare_brought_back()?;
     let gets_blind_checks = spec.frontend.accept != request.spec.frontend.accept;
     request.set_spec(spec.clone());
     let (mut plan, course) = if is_new {

@@ -41,6 +41,8 @@ pub struct Reset {
     pub plan: Plan,
     /// True if etcd has data that this reset puts out of use, or loses a copy of.
     pub has_data: bool,
+    /// True if no master stays.
+    pub ends_cluster: bool,
     request: ApplyRequest,
     members: Vec<MemberSpec>,
     prepared: Prepared,
@@ -103,6 +105,7 @@ impl Reset {
         let mut reset = Self {
             plan: leave.as_ref().map(|it| it.plan.clone()).unwrap_or_default(),
             has_data,
+            ends_cluster: ends,
             request,
             members,
             prepared,
@@ -131,15 +134,15 @@ impl Reset {
         self.request.etcd()
     }
 
-    /// Applies the phases and ends the run.
+    /// Applies the phases, and leaves the run open.
     ///
     /// # Errors
     /// A step failed, or a later phase is refused after all.
-    pub async fn apply(
+    pub async fn apply<'r>(
         mut self,
-        mut run: ActiveRun<'_>,
+        mut run: ActiveRun<'r>,
         events: &dyn Events,
-    ) -> Result<(), RunError> {
+    ) -> Result<ActiveRun<'r>, RunError> {
         if let Some(leave) = self.leave.take() {
             let later = &self.plan.steps[leave.plan.steps.len()..];
             (run, _) = Box::pin(leave.apply_before(run, later, events)).await?;
@@ -154,8 +157,7 @@ impl Reset {
             are_predictions: true,
         };
         let (run, _) = phases.apply(&self, run, &[], events).await?;
-        run.finish(events);
-        Ok(())
+        Ok(run)
     }
 
     fn headline(&self, ends: bool) -> String {

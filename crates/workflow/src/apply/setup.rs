@@ -24,7 +24,9 @@ use crate::certs::servers;
 use crate::frontend::{install, proxy};
 use crate::hosts::kubelet;
 use crate::node::prepare;
-use crate::snapshot::schedule::{add_leftovers, observe_bare_hosts, observe_members};
+use crate::snapshot::schedule::{
+    add_leftovers, observe_bare_hosts, observe_members, observe_members_after_edit,
+};
 use crate::{Cluster, ObserveError, packages};
 
 /// For this long after `kubeadm init`, CoreDNS may be waiting for a network plugin among the add-ons.
@@ -106,7 +108,7 @@ pub(crate) fn add(
         setup.proxies = Fact::Known(hosts.into_iter().collect::<Result<_, _>>()?);
     }
     if is_due(SetupPart::BackupJobs, setup.backup_jobs.is_not_collected()) {
-        setup.backup_jobs = Fact::Known(backup_jobs(request, observed.nodes.as_ref())?);
+        setup.backup_jobs = Fact::Known(backup_jobs(request, observed.nodes.as_ref(), None)?);
     }
     if parts.contains(&SetupPart::Leaving) {
         let certificates_dir = nodes()?.kubeadm.config.certificates_dir();
@@ -210,9 +212,11 @@ fn declared_schedule(spec: &Cluster) -> Option<ScheduleRequest> {
     ScheduleRequest::declared(spec.backup.as_ref()?).ok()
 }
 
+/// The jobs carry `text` in place of the cluster file, if that is given.
 pub(super) fn backup_jobs(
     request: &ApplyRequest,
     facts: Option<&ClusterNodes>,
+    text: Option<&str>,
 ) -> Result<BackupJobs, ObserveError> {
     let spec = &request.spec;
     let mut jobs = BackupJobs::default();
@@ -220,7 +224,12 @@ pub(super) fn backup_jobs(
         let reachable = preflight::reachable(spec);
         let mut chosen = spec.backup_hosts();
         chosen.retain(|member| reachable.contains(member));
-        jobs = observe_members(&schedule, spec, &request.file, &chosen)?;
+        jobs = match text {
+            Some(text) => {
+                observe_members_after_edit(&schedule, spec, (&request.file, text), &chosen)?
+            }
+            None => observe_members(&schedule, spec, &request.file, &chosen)?,
+        };
     }
     let absent = match facts {
         Some(facts) => facts.absent.clone(),

@@ -1,10 +1,10 @@
-//! Adds the hosts that `member add NAME=ADDRESS` names to the cluster file.
+//! Writes the entries of hosts into the cluster file.
 
 use std::path::Path;
 
 use etcdha_host::{files, stat};
-use etcdha_manifest::member_lists::with_new_member;
-use etcdha_model::{ClusterSpec, FileText, MemberSpec, RefusalId};
+use etcdha_model::{FileText, MemberSpec, RefusalId};
+use etcdha_planner::commands::ending::entries::{describe, with_entries};
 use etcdha_planner::commands::issue::local_step;
 use etcdha_steps::{Action, FileExpectation, Plan, WriteFile};
 
@@ -12,37 +12,38 @@ use crate::config::writable::ensure_writable;
 use crate::{ObserveError, Refusal};
 
 /// Plans the edit of the file at `path`, which keeps all that it has.
-pub(super) fn plan(path: &Path, members: &[MemberSpec]) -> Result<Plan, ObserveError> {
-    let before = FileText::from(files::read(path)?);
-    let names = Vec::from_iter(members.iter().map(|it| it.name.as_str())).join(", ");
-    let text = edited(&before, members).ok_or_else(|| {
-        let what = format!("{names} can't be added to {}", path.display());
-        let fix = "add each under members: with its name, address and ssh:, then name it alone";
-        Refusal::new(RefusalId::UpdateByHand, what, fix)
-    })?;
-    ensure_writable(path)?;
-    let write = WriteFile {
-        what: format!("{names} to the cluster file"),
-        path: path.to_owned(),
-        mode: stat::require(path)?.mode,
-        contents: before.edited(&text),
-        expect: FileExpectation::of_text(&before),
-        starts: None,
-    };
+pub(crate) fn plan(path: &Path, entries: &[MemberSpec]) -> Result<Plan, ObserveError> {
     Ok(Plan {
-        headline: format!("declare {names}"),
-        steps: vec![local_step(Action::WriteFile(write))],
+        headline: format!("declare {}", describe(entries)),
+        steps: vec![local_step(Action::WriteFile(edit(path, None, entries)?))],
         ..Plan::default()
     })
 }
 
-/// Returns `None` unless the result says exactly what it should.
-fn edited(text: &str, members: &[MemberSpec]) -> Option<String> {
-    let mut wanted = ClusterSpec::parse(text).ok()?.spec;
-    let mut text = text.to_owned();
-    for member in members {
-        text = with_new_member(&text, member)?;
-        wanted.members.push(member.clone());
-    }
-    (ClusterSpec::parse(&text).ok()?.spec == wanted).then_some(text)
+/// Returns that edit, together with an `earlier` one of the same step.
+pub(crate) fn edit(
+    path: &Path,
+    earlier: Option<WriteFile>,
+    entries: &[MemberSpec],
+) -> Result<WriteFile, ObserveError> {
+    let (found, names) = (FileText::from(files::read(path)?), describe(entries));
+    let (before, what) = match earlier {
+        Some(earlier) => (earlier.contents, format!("{names} and {}", earlier.what)),
+        None => (found.clone(), format!("{names} to the cluster file")),
+    };
+    let text = with_entries(&before, entries).ok_or_else(|| {
+        let what = format!("{names} can't be written to {}", path.display());
+        let fix =
+            "edit the entries under members: yourself, then name each host without its address";
+        Refusal::new(RefusalId::UpdateByHand, what, fix)
+    })?;
+    ensure_writable(path)?;
+    Ok(WriteFile {
+        what,
+        path: path.to_owned(),
+        mode: stat::require(path)?.mode,
+        contents: before.edited(&text),
+        expect: FileExpectation::of_text(&found),
+        starts: None,
+    })
 }

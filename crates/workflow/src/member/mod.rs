@@ -1,7 +1,7 @@
 //! Changes of the members. The crate `planner` plans them from the inventories that are collected here.
 
 pub mod add;
-mod declare;
+pub(crate) mod declare;
 pub(crate) mod departure;
 pub mod phases;
 mod remove;
@@ -9,3 +9,5 @@ pub mod replace;
 pub mod repoint;
 pub mod schedule;
 pub mod update;
+
+pub use remove::master_without_member;

@@ -7,7 +7,7 @@ use etcdha_inventory::repointing::{Repointing, Serving};
 use etcdha_inventory::{Inventory, Part, PendingRemovals};
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::{MemberSpec, Role};
-use etcdha_planner::commands::remove::{self, Leaving, RemovalFacts};
+use etcdha_planner::commands::remove::{self, Leaving, RemovalFacts, RemoveSummary};
 use etcdha_planner::commands::replace;
 use etcdha_planner::examine::second_cluster::explain;
 use etcdha_planner::guards::known::require_cluster;
@@ -16,7 +16,7 @@ use etcdha_planner::simulator::{predict, promoted, serving_endpoints};
 use etcdha_steps::Step;
 
 use super::departure;
-use crate::apiserver::nodes::apiservers_using;
+use crate::apiserver::nodes::{apiservers_using, find_manifest};
 use crate::collect::repointing::{self, unverified_first};
 use crate::collect::{Purpose, Sources, collect};
 use crate::request::MemberRemoveRequest;
@@ -60,6 +60,13 @@ pub(crate) async fn observe(
         to_wipe,
     };
     Ok((inventory, facts, access))
+}
+
+/// Says what is left to do if a removal has left an apiserver on a host that should have a member.
+pub fn master_without_member(spec: &Cluster, summary: &RemoveSummary) -> Option<String> {
+    let master = spec.member(summary.stays_master.as_ref()?)?;
+    let found = find_manifest(&spec.node(master), master, spec).ok()?;
+    (!matches!(found, FoundManifest::None)).then(|| remove::without_member_warning(&master.name))
 }
 
 /// Collects these parts of the real cluster, some of whose hosts may run a second one.

@@ -163,13 +163,16 @@ impl ClusterConfiguration {
         Ok(true)
     }
 
-    pub(super) fn extra_args(&self, component: Component) -> Result<Vec<(String, String)>, String> {
+    pub(in crate::kubeadm) fn extra_args(
+        &self,
+        component: Component,
+    ) -> Result<Vec<(String, String)>, String> {
         let section = component.section();
         flags(self.document[section].get("extraArgs"))
             .ok_or_else(|| format!("{section}.extraArgs is not written the way kubeadm writes it"))
     }
 
-    pub(super) fn set_extra_args(
+    pub(in crate::kubeadm) fn set_extra_args(
         &mut self,
         api: KubeadmApi,
         component: Component,

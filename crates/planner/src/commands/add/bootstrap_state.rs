@@ -22,6 +22,13 @@ use crate::simulator::members_after;
 /// Timeout for a restart, in seconds.
 pub(super) const RESTART_TIMEOUT: u64 = 180;
 
+const POSTPONED: &str = "The restart is postponed";
+
+/// Returns why a plan leaves out the restart, although the operator has not asked for that.
+pub fn postponed_restart(plan: &Plan) -> Option<&String> {
+    plan.notes.iter().find(|note| note.starts_with(POSTPONED))
+}
+
 impl<'a> Builder<'a> {
     /// The members that stay, or none if the cluster ends up with a single voter.
     fn staying(&self) -> Vec<&'a MemberConfig> {
@@ -83,7 +90,7 @@ impl<'a> Builder<'a> {
             Err(refusal) if !self.steps.is_empty() || self.request.existing.in_apply.is_some() => {
                 tracing::info!(refusal = %refusal.id, "postponing the restart of the members that could bootstrap");
                 self.steps.extend(surroundings.leftover_drains());
-                let reason = format!("The restart is postponed: {}.", refusal.what);
+                let reason = format!("{POSTPONED}: {}.", refusal.what);
                 Ok([vec![reason], self.bootstrap_notes(false)].concat())
             }
             Err(refusal) => {

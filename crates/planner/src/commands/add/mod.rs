@@ -28,6 +28,7 @@ use crate::guards::next_start::bootstrap_warning;
 use crate::kubeadm_config::{set_state, update_endpoints};
 use crate::request::AddRequest;
 
+pub use bootstrap_state::postponed_restart;
 pub use facts::{may_restart_a_pod, newcomers};
 pub use plan::two_voters_note;
 pub use preflight::check_service_host;

@@ -39,7 +39,7 @@ pub enum Stage {
     Drain(NodeName),
     /// Brings programs and images to the hosts.
     Packages,
-    /// Writes the default endpoint to the cluster file.
+    /// Writes the defaults, such as the endpoint, and the nodes that are brought back to the cluster file.
     Declare,
     /// Prepares the hosts that have not joined.
     Prepare,
@@ -104,7 +104,7 @@ impl Stage {
             Self::Packages => "install the packages",
             Self::Preflight => "check the new masters",
             Self::Prepare => "prepare the new hosts",
-            Self::Declare => "declare the endpoint",
+            Self::Declare => "complete the cluster file",
             Self::RecordRemovals(_) => "record which nodes leave",
             Self::DeleteNodes => "delete old Nodes",
             Self::Configure => "update the masters' configuration",

@@ -1,6 +1,8 @@
 //! Keeps kubeadm's ConfigMap in step with the masters, because the next `kubeadm upgrade` or
 //! `kubeadm join` writes manifests from it.
 
+use std::collections::BTreeSet;
+
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::etcd_declared::declared_settings;
 use etcdha_manifest::flags::{Flags, Program};
@@ -106,6 +108,39 @@ impl ReleaseEdit {
             ..Plan::default()
         }
     }
+}
+
+/// Plans the edit after which kubeadm gives the apiservers the members that they use now.
+///
+/// # Errors
+/// The configuration can't be edited.
+pub fn plan_etcd_servers(config: &UpdateKubeadmConfig, pods: &MasterPods) -> Result<Plan, Refusal> {
+    let lists = pods.apiservers.iter().map(|pod| {
+        let container = Program::Apiserver.container(pod)?;
+        let flags = Flags::of(container, Program::Apiserver.dialect());
+        let urls = flags.value("etcd-servers")?.split(',');
+        Some(BTreeSet::from_iter(urls.map(str::to_owned)))
+    });
+    // kubeadm has one list for all masters. Without one, each uses its own member.
+    let mut lists = BTreeSet::from_iter(lists);
+    let shared = lists.pop_first().flatten().filter(|_| lists.is_empty());
+    let shared = shared.filter(|urls| urls.len() > 1).unwrap_or_default();
+    let (mut live, api) = ClusterConfiguration::parse(&config.before).map_err(by_hand)?;
+    live.set_etcd_servers(api, &shared).map_err(by_hand)?;
+    let mut plan = Plan {
+        headline: "give kubeadm the apiservers' members".to_owned(),
+        ..Plan::default()
+    };
+    if !live.changes.is_empty() && !pods.apiservers.is_empty() {
+        let update = UpdateKubeadmConfig {
+            after: live.text().map_err(by_hand)?,
+            what: Some("record the apiservers' members".to_owned()),
+            ..config.clone()
+        };
+        let update = Action::UpdateKubeadmConfig(update);
+        plan.steps.push(Step::new(Target::Cluster, update));
+    }
+    Ok(plan)
 }
 
 /// Plans what `config upload` would for `spec`, which has only settings that are in effect. Without any,

@@ -8,7 +8,7 @@ use etcdha_steps::{KubeProxyEdit, SettingChange, UpdateKubeadmConfig};
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::kubeadm::{MasterPods, ReleaseEdit, plan_settings};
+use super::kubeadm::{MasterPods, ReleaseEdit, plan_etcd_servers, plan_settings};
 use super::*;
 use crate::commands::apply::tests::{finished, stock};
 use crate::kubeadm_config::update::Observed;
@@ -79,6 +79,7 @@ fn only_what_the_cluster_has_can_depend_on_a_plan() {
         [
             Dependent::Releases,
             Dependent::KubeadmConfig,
+            Dependent::EtcdServers,
             Dependent::Endpoint
         ]
     );
@@ -202,4 +203,119 @@ fn kube_proxy_restarts_only_if_it_is_older_than_the_ca() {
     assert!(steps("shop/web-1").is_empty());
     let restart = steps("kube-system/kube-proxy-x7k2p");
     assert_eq!(restart[0].action.to_string(), "restart kube-proxy");
+}
+
+#[test]
+fn an_entry_is_marked_as_absent_and_back_however_it_is_written() {
+    let head = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\ntopology: external\n\
+                etcd: {version: 3.5.30}\nmembers:\n- {name: e1, address: 10.0.0.11}\n";
+    for (present, absent) in [
+        (
+            "- {name: e2, address: 10.0.0.12}  # old\n",
+            "- {name: e2, state: absent, address: 10.0.0.12}  # old\n",
+        ),
+        (
+            "- name: e2  # old\n  address: 10.0.0.12\n",
+            "- name: e2  # old\n  state: absent\n  address: 10.0.0.12\n",
+        ),
+        (
+            "- address: 10.0.0.12\n  name: 'e2'",
+            "- address: 10.0.0.12\n  name: 'e2'\n  state: absent",
+        ),
+    ] {
+        for line_break in ["\n", "\r\n"] {
+            let [present, absent] =
+                [present, absent].map(|entry| format!("{head}{entry}").replace('\n', line_break));
+            let [with, without] =
+                [&present, &absent].map(|it| ClusterSpec::parse(it).unwrap().spec);
+            let edited = entries::with_entries(&present, &without.absent);
+            assert_eq!(edited.as_ref(), Some(&absent));
+            let edited = entries::with_entries(&absent, &with.members).unwrap();
+            assert_eq!(edited.trim_end(), present.trim_end());
+        }
+    }
+    let first = format!("{head}- state: absent\n  name: e2\n  address: 10.0.0.12\n");
+    let mut spec = ClusterSpec::parse(&first).unwrap().spec;
+    let edited = entries::with_entries(&first, &spec.include_absent(|_| true));
+    assert_eq!(
+        edited,
+        Some(format!("{head}- name: e2\n  address: 10.0.0.12\n"))
+    );
+}
+
+#[test]
+fn kubeadm_gets_the_list_of_members_that_all_apiservers_share() {
+    let pods = |lists: &[&str]| MasterPods {
+        apiservers: Vec::from_iter(lists.iter().map(|list| {
+            pod(
+                "kube-apiserver",
+                "v1.34.3",
+                &format!("'--etcd-servers={list}'"),
+            )
+        })),
+        ..MasterPods::default()
+    };
+    let (own, list) = (
+        "https://127.0.0.1:2379",
+        "https://10.0.0.11:2379,https://10.0.0.12:2379",
+    );
+    let stock = config("kind: ClusterConfiguration\n");
+    assert!(
+        plan_etcd_servers(&stock, &pods(&[own, own]))
+            .unwrap()
+            .is_empty()
+    );
+    assert!(
+        plan_etcd_servers(&stock, &pods(&[own, list]))
+            .unwrap()
+            .is_empty()
+    );
+
+    let reversed = "https://10.0.0.12:2379,https://10.0.0.11:2379";
+    let plan = plan_etcd_servers(&stock, &pods(&[list, reversed])).unwrap();
+    assert!(written(&plan).contains(list), "{}", written(&plan));
+    let repointed = UpdateKubeadmConfig {
+        before: written(&plan).to_owned(),
+        ..stock
+    };
+    assert!(
+        plan_etcd_servers(&repointed, &pods(&[list]))
+            .unwrap()
+            .is_empty()
+    );
+    let back = plan_etcd_servers(&repointed, &pods(&[own, own])).unwrap();
+    assert!(!written(&back).contains("etcd-servers"));
+
+    // After a rebuild on one host, the list must not send its apiserver to the lost ones.
+    let observed = Observed {
+        config: Ok(repointed),
+        etcd_pods: Vec::new(),
+    };
+    let rebuilt = crate::kubeadm_config::update::plan_names(&spec(&quota("4Gi")), &observed);
+    assert!(!written(&rebuilt.unwrap()).contains("etcd-servers"));
+}
+
+#[test]
+fn a_backup_carries_no_edit_that_nobody_has_applied() {
+    let mut record = AppliedState::default();
+    let applied = format!("{FILE}{}", quota("4Gi"));
+    record.add_file(AppliedFile {
+        sections: Section::ALL.into(),
+        text: applied.clone(),
+        author: Author {
+            name: "admin".to_owned(),
+            at: Timestamp::UNIX_EPOCH,
+        },
+    });
+    let (cluster, edited) = (spec(&quota("4Gi")), format!("{FILE}{}", quota("8Gi")));
+    assert_eq!(applied_text(&applied, &record, &[], &cluster), None);
+    assert_eq!(
+        applied_text(&edited, &record, &[Section::Etcd], &cluster),
+        None
+    );
+    let carried = applied_text(&edited, &record, &[], &cluster).unwrap();
+    assert_eq!(
+        ClusterSpec::parse(&carried).unwrap().spec.etcd,
+        cluster.etcd
+    );
 }

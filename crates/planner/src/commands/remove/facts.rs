@@ -6,8 +6,9 @@ use etcdha_inventory::repointing::Repointing;
 use etcdha_inventory::wiping::HostToWipe;
 use etcdha_inventory::{Fact, InstalledMember, Inventory, KubernetesView, PendingRemovals};
 use etcdha_model::etcd::{ClusterView, MemberView};
-use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal};
+use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal, Topology};
 
+use crate::Planning;
 use crate::commands::roles;
 use crate::guards::known::{ensure_reached, require_cluster, require_host};
 use crate::request::RemoveRequest;
@@ -142,6 +143,14 @@ impl Facts {
             .filter(|it| Some(it.info.id) != leaving);
         let node = self.node.as_ref().filter(|node| !is_node(node));
         node.is_some_and(|node| !staying.any(|listed| is_listed_as(spec, node, listed)))
+    }
+
+    /// Returns its node if that is a master which is left without the member that it is declared to have.
+    pub(super) fn staying_master(&self, request: &Planning<RemoveRequest>) -> Option<&MemberSpec> {
+        let is_leftover = self.listed.as_ref().is_some_and(MemberView::is_leftover);
+        let is_stacked = request.spec.topology == Topology::Stacked;
+        let node = (self.node.as_ref()).filter(|_| is_stacked && !request.rejoins && !is_leftover);
+        node.filter(|node| node.roles == Topology::Stacked.default_roles())
     }
 
     /// Whether its host serves a second cluster.

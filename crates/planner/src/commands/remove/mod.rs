@@ -13,7 +13,7 @@ mod preflight;
 pub(crate) mod tests;
 
 use etcdha_inventory::{Inventory, Part};
-use etcdha_model::Refusal;
+use etcdha_model::{NodeName, Refusal};
 use etcdha_steps::{Plan, VotersAfter};
 
 use self::facts::{Facts, Host};
@@ -21,7 +21,9 @@ use self::preflight::name_of;
 use super::repoint;
 use crate::Planning;
 use crate::guards::agreement::ensure_removal_is_survived;
-use crate::request::{RemoveRequest, RepointRequest, ServerSelection};
+use crate::request::{
+    AddRequest, RemoveRequest, RepointRequest, Request, ServerSelection, WorkflowRequest,
+};
 
 pub use facts::{Leaving, RemovalFacts};
 
@@ -98,13 +100,23 @@ fn check(
     preflight::check(request, facts)
 }
 
+/// Says what to do with a master that has lost its member, and for which kubeadm would make a new one.
+pub fn without_member_warning(name: &NodeName) -> String {
+    format!(
+        "{name} is a master without its member, so kubeadm upgrade fails there. To take it out of the \
+         cluster, give its entry state: absent, and run: {}\nTo give it a new member: {}",
+        WorkflowRequest::Apply,
+        Request::Add(AddRequest::new(vec![name.clone()]))
+    )
+}
+
 /// What a removal does, for its report.
 #[derive(Clone, Debug)]
 pub struct RemoveSummary {
     /// The member.
     pub name: String,
-    /// True if its node should then be removed from the cluster file.
-    pub is_surplus: bool,
+    /// Its node, if that is a master for which the cluster file still declares a member.
+    pub stays_master: Option<NodeName>,
     /// The voting members afterwards.
     pub after: VotersAfter,
     /// Why its host is left unchanged.
@@ -126,7 +138,7 @@ impl RemoveSummary {
         let after = plan.steps.last().and_then(|step| step.voters);
         Ok(Self {
             name: name_of(request, facts),
-            is_surplus: facts.node.is_some() && !request.rejoins,
+            stays_master: facts.staying_master(request).map(|it| it.name.clone()),
             after: after.unwrap_or(VotersAfter {
                 voters: quorum.voters,
                 tolerates: quorum.fault_tolerance().unwrap_or(0),

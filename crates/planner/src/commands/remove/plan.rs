@@ -227,11 +227,5 @@ fn follow_up_notes(request: &Planning<RemoveRequest>, facts: &Facts, name: &str)
             "The CA's key is on {name}. Before you give that host up, point pki.ca at a copy."
         ));
     }
-    if facts.node.is_some() && !request.rejoins {
-        let file = &request.spec.name;
-        notes.push(format!(
-            "Afterwards, take {name} out of the cluster file of {file}, or set roles: [control-plane] there."
-        ));
-    }
     notes
 }

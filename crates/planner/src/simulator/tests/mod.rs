@@ -10,6 +10,7 @@ mod creation;
 mod disagreement;
 mod failures;
 mod fields;
+mod finished;
 mod hazards;
 mod lost_files;
 mod master_files;
@@ -191,6 +192,8 @@ fn interrupt_everywhere(request: &Request, options: &Options, start: &Inventory)
             assert!(last.is_empty(), "after {}: {:?}", step.action, last.steps);
         }
     }
+    running.settle();
+    finished::assert_finished(start, &first, &running.inventory);
     first.steps.len()
 }
 

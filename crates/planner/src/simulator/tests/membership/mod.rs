@@ -178,8 +178,7 @@ impl Simulation<'_> {
         if self.apply_all(&rest) {
             self.command.check_end(&self.now.inventory);
             // A restart that a cordoned node has postponed is left for the next run.
-            let is_postponed = |note: &String| note.starts_with("The restart is postponed");
-            if rest.notes.iter().any(is_postponed) {
+            if crate::commands::add::postponed_restart(&rest).is_some() {
                 let restart = self.command.plan(&self.now).unwrap();
                 assert!(self.apply_all(&restart));
             }
@@ -233,7 +232,7 @@ fn no_plan_loses_the_quorum_whoever_fails_next_and_wherever_it_is_killed() {
         };
         for step in &plan.steps {
             if !simulation.apply(step) {
-                break;
+                return Ok(());
             }
             tally.restarts += usize::from(matches!(step.action, Action::RestartMember(_)));
             if is_killed {
@@ -241,6 +240,8 @@ fn no_plan_loses_the_quorum_whoever_fails_next_and_wherever_it_is_killed() {
                 simulation.clone().kill_and_run_again(step);
             }
         }
+        simulation.now.settle();
+        super::finished::assert_finished(&before.inventory, &plan, &simulation.now.inventory);
         Ok(())
     });
     result.unwrap();
