@@ -3,7 +3,8 @@
 use clap::Args;
 use etcdha_model::request::Request;
 use etcdha_model::{
-    ClusterSpec, MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination,
+    ClusterSpec, Endpoint, MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination,
+    is_ssh_destination,
 };
 use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::node::clean::Prepared;
@@ -12,6 +13,7 @@ use etcdha_workflow::ssh::clean;
 use etcdha_workflow::{Cluster, node};
 use serde::Serialize;
 
+use super::hand_back;
 use crate::cli::change::{Change, Scope};
 use crate::cli::cluster_source::{load_including, load_optional_offline, ssh_error};
 use crate::cli::error::{CliError, Outcome};
@@ -31,9 +33,14 @@ use crate::cli::undo::receipt_error;
 /// prepare` are reverted, and the front end is removed. Finally, the copy of etcdha that was uploaded
 /// over ssh is deleted. Receipts and backups stay.
 ///
+/// With --hand-back, the cluster goes on without etcdha. Kubelets, kube-proxy and kubeadm move to your
+/// load balancer or to one master, and all hosts lose etcdha's programs, backup jobs, front ends and
+/// replaced keys. A cluster without a front end needs no endpoint.
+///
 /// Examples:
 ///   $ etcdha node clean
 ///   $ etcdha node clean m2 root@10.0.0.13
+///   $ etcdha node clean --hand-back lb.example.com:6443
 ///
 /// Exit codes: 0 nothing is left, 1 a host can't be reached, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
@@ -46,6 +53,12 @@ pub(super) struct CleanArgs {
     /// Keep the front end and the changes of node prepare, for hosts that are yet to join
     #[arg(long, help_heading = "Behaviour")]
     keep_prepared: bool,
+
+    /// Remove etcdha from the whole cluster, and move the nodes to this endpoint of the API
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["hosts", "keep_prepared"],
+        help_heading = "Behaviour")]
+    #[expect(clippy::option_option, reason = "clap's type for an optional value")]
+    hand_back: Option<Option<Endpoint>>,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -83,8 +96,13 @@ pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outco
                 .expected(format!("a member, {SSH_DESTINATION_FORMS}")),
         );
     }
-    let spec = load_optional_offline(session)?;
-
+    if let Some(endpoint) = &args.hand_back {
+        return hand_back::run(endpoint.as_ref(), &args.common, session, output);
+    }
+    let mut spec = load_optional_offline(session)?;
+    if let Some(spec) = &mut spec {
+        spec.include_absent(|name| args.hosts.contains(&name.to_string()));
+    }
     let uploaded = match &spec {
         Some(spec) => fetch_receipts(spec, args, session)?,
         None => Vec::new(),

@@ -2,6 +2,7 @@
 
 mod check;
 mod clean;
+mod hand_back;
 mod join;
 pub(super) mod packages;
 mod prepare;

@@ -18,6 +18,7 @@ mod copy_secret;
 mod cross_certificates;
 mod defragment;
 mod delete_node;
+mod delete_records;
 mod delete_secrets;
 mod delete_tokens;
 mod disarm;

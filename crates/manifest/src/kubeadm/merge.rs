@@ -63,6 +63,14 @@ impl ClusterConfiguration {
         endpoint.filter(|text| !text.is_empty())
     }
 
+    /// Sets its `controlPlaneEndpoint`.
+    ///
+    /// # Errors
+    /// The document is no mapping.
+    pub fn set_endpoint(&mut self, endpoint: &str) -> Result<(), String> {
+        self.set("/controlPlaneEndpoint", &endpoint.into())
+    }
+
     /// Returns the text at a JSON pointer, unless it is empty.
     pub fn text_at(&self, pointer: &str) -> Option<&str> {
         let text = self.document.pointer(pointer)?.as_str();

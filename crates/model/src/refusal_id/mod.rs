@@ -76,6 +76,7 @@ refusal_ids! {
     EndpointDiffers "endpoint-differs",
     EndpointInUse "endpoint-in-use",
     EndpointPortDiffers "endpoint-port-differs",
+    EndpointUnusable "endpoint-unusable",
     EtcdManifestAmbiguous "etcd-manifest-ambiguous",
     EtcdManifestDiffers "etcd-manifest-differs",
     EtcdManifestMissing "etcd-manifest-missing",

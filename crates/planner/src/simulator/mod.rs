@@ -258,6 +258,7 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::RefillTokens(_)
             | Action::RetireCas(_)
             | Action::RestartOlderPods(_)
+            | Action::DeleteRecords(_)
             | Action::ForceRaftSnapshot(_)
             | Action::SetClusterInfoCa(_) => {}
         }

@@ -19,6 +19,7 @@ mod copy_from_master;
 mod copy_secret;
 mod defragment;
 mod delete_node;
+mod delete_records;
 mod delete_secrets;
 mod delete_tokens;
 mod disarm;
@@ -150,6 +151,7 @@ pub use copy_from_master::CopyFromMaster;
 pub use copy_secret::CopySecret;
 pub use defragment::Defragment;
 pub use delete_node::DeleteNode;
+pub use delete_records::DeleteRecords;
 pub use delete_secrets::DeleteSecrets;
 pub use delete_tokens::DeleteTokens;
 pub use disarm::Disarm;
@@ -442,6 +444,7 @@ actions! {
     ApplyAddon(Box<ApplyAddon>),
     /// Gives cluster DNS a ready pod on a second node.
     SpreadDns(SpreadDns),
+    DeleteRecords(DeleteRecords),
     RestartOlderPods(RestartOlderPods),
     /// Takes an apiserver out of a node's front end, or puts it back.
     SetDrained(SetDrained),

@@ -21,6 +21,7 @@ mod etcd_changes;
 mod etcd_only;
 mod fields;
 mod first_request;
+pub mod hand_back;
 pub mod named_files;
 pub(crate) mod newcomers;
 pub(crate) mod observe;

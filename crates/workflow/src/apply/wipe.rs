@@ -13,7 +13,7 @@ use etcdha_planner::commands::apply::wipe::{self, unclear_member};
 use etcdha_planner::commands::frontend::install::{InstallRequest, plan_removal};
 use etcdha_planner::commands::frontend::proxy::removal as proxy_removal;
 use etcdha_planner::commands::schedule::removal_from_leaving;
-use etcdha_steps::{FileExpectation, KUBELET_CONF, Supervisor};
+use etcdha_steps::{FileExpectation, KUBELET_CONF, Plan, Supervisor};
 
 use super::ApplyRequest;
 use crate::certs::last_copies::{last_copies, staying_hosts};
@@ -126,6 +126,19 @@ pub(super) fn member(
     }))
 }
 
+/// Plans the removal of a host's front end. The plan is empty if it has none.
+pub(super) fn front_end_removal(spec: &Cluster, member: &MemberSpec) -> Result<Plan, ObserveError> {
+    let alone = spec.with_spec(etcdha_model::ClusterSpec {
+        members: vec![member.clone()],
+        ..spec.spec.clone()
+    });
+    let request = InstallRequest::new(&alone);
+    Ok(plan_removal(
+        &request,
+        &install::observe(&alone, &request)?,
+    )?)
+}
+
 /// Reads the proxies, the front end and Kubernetes.
 fn node(
     spec: &Cluster,
@@ -142,12 +155,7 @@ fn node(
         usual_certificates_dir
     };
     let certificates_dir = mounted.as_deref().unwrap_or(fallback);
-    let alone = spec.with_spec(etcdha_model::ClusterSpec {
-        members: vec![member.clone()],
-        ..spec.spec.clone()
-    });
-    let request = InstallRequest::new(&alone);
-    let has_front_end = !plan_removal(&request, &install::observe(&alone, &request)?)?.is_empty();
+    let has_front_end = !front_end_removal(spec, member)?.is_empty();
     let has_kubernetes = stat::exists(node.path(KUBELET_CONF))?
         || !node.manifests(Path::new(MANIFEST_DIR))?.is_empty()
         || files::list(node.path(certificates_dir))?

@@ -64,6 +64,11 @@ It also has the refusals of `node prepare`, `certs gen`, `config upload`, `front
                    names it"
             why "Those nodes would lose the API"
             fix "Run `etcdha apply` first, or as the message says";
+        EndpointUnusable
+            found "`node clean --hand-back` has no endpoint for nodes with a front end, or one that a \
+                   node can't reach, or one that etcdha itself serves"
+            why "The nodes would lose the API"
+            fix "Name a load balancer for the apiservers, or one master's address and port";
         EtcdPartlyReset
             found "`reset` names all masters, and some but not all members of an external etcd"
             why "That etcd could lose its quorum"

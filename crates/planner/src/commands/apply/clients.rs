@@ -30,7 +30,15 @@ fn join_note() -> String {
 }
 
 pub fn plan(spec: &ClusterSpec, facts: &ClusterNodes) -> Plan {
-    let endpoint = shared_endpoint(spec);
+    move_to(shared_endpoint(spec), spec, facts)
+}
+
+/// Like [`plan`], for an endpoint that may be a master's own address.
+pub(super) fn move_to(
+    endpoint: Option<Endpoint>,
+    spec: &ClusterSpec,
+    facts: &ClusterNodes,
+) -> Plan {
     let mut changes = Vec::new();
     for node in &facts.nodes {
         for (path, server) in &node.kubeconfigs {

@@ -24,6 +24,7 @@ pub mod facts;
 pub mod fields;
 pub mod first_master;
 pub mod front_end;
+pub mod hand_back;
 #[cfg(test)]
 mod host_tests;
 pub mod hosts;
