@@ -13,6 +13,7 @@ use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::help;
 use super::output::Output;
+use super::reference::visible_commands;
 use super::session::Session;
 
 /// The generator knows only fixed values. It is given this one for every node, and [`LIST_NODES`] then
@@ -20,9 +21,18 @@ use super::session::Session;
 const ANY_NODE: &str = "ETCDHA_NODES";
 const LIST_NODES: &str = r#"$("$1" completions bash -- "${COMP_WORDS[@]}" 2>/dev/null)"#;
 
+const LIST_NODES_IN_FISH: &str =
+    "(set -l words (commandline -opc); $words[1] completions fish -- $words 2>/dev/null)";
+
+/// bash is offered flags only after a dash, so that nodes and files come first. The generator also
+/// lists placeholders such as `[FILE]`.
+const WORDS: &str = r#"compgen -W "${opts}""#;
+const WITHOUT_FLAGS: &str = r#" -X "$([[ ${cur} == -* ]] || echo '[-[<]*')""#;
+
 /// Print the completion script of a shell
 ///
-/// In bash it also completes the ids after `etcdha help`, and the nodes of the cluster file.
+/// In bash and fish it also completes the nodes of the cluster file, and in bash the ids after
+/// `etcdha help`.
 ///
 /// Example:
 ///   $ etcdha completions bash > /etc/bash_completion.d/etcdha
@@ -32,7 +42,7 @@ pub(super) struct CompletionsArgs {
     /// The shell to complete for
     shell: Shell,
 
-    /// The command line that bash is completing; the nodes of its cluster file are printed
+    /// The command line that the shell is completing; the nodes of its cluster file are printed
     #[arg(last = true, hide = true)]
     typed: Vec<String>,
 }
@@ -56,7 +66,32 @@ fn script(shell: Shell) -> Result<String, CliError> {
     clap_complete::generate(shell, &mut tree, "etcdha", &mut script);
     let script = String::from_utf8(script)
         .map_err(|error| CliError::failed("write the completion script").cause(&error))?;
-    Ok(script.replace(ANY_NODE, LIST_NODES))
+    Ok(match shell {
+        Shell::Bash => script
+            .replace(ANY_NODE, LIST_NODES)
+            .replace(WORDS, &format!("{WORDS}{WITHOUT_FLAGS}")),
+        Shell::Fish => script + &nodes_in_fish(),
+        _ => script,
+    })
+}
+
+/// The generator completes no positional arguments in fish.
+fn nodes_in_fish() -> String {
+    let takes_node = |arg: &Arg| matches!(arg.get_value_names(), Some([name]) if name == "NODE");
+    let mut lines = Vec::new();
+    for (path, command) in visible_commands(&tree()) {
+        let seen = path.iter().skip(1);
+        let seen = seen.map(|word| format!("__fish_seen_subcommand_from {word}"));
+        let condition = Vec::from_iter(seen).join("; and ");
+        for arg in command.get_arguments().filter(|arg| takes_node(arg)) {
+            let flag = arg.get_long().map(|long| format!(" -r -l {long}"));
+            lines.push(format!(
+                "complete -c etcdha -n '{condition}' -f{} -a '{LIST_NODES_IN_FISH}'\n",
+                flag.unwrap_or_default()
+            ));
+        }
+    }
+    lines.concat()
 }
 
 /// Returns the value of `--config` in a command line that is not complete yet.

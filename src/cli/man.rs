@@ -46,12 +46,16 @@ pub(super) fn run(args: &ManArgs, output: &Output) -> Outcome {
 }
 
 fn page(command: Command) -> Result<String, CliError> {
-    let fail = |error: &(dyn std::error::Error + 'static)| {
-        CliError::failed("write the manual page").cause(error)
-    };
+    // The generator leaves out the text of a flag that only the short help hides.
+    let mut command = command.mut_args(|flag| flag.hide_short_help(false));
+    let usage = command.render_usage().to_string();
     let mut bytes = Vec::new();
-    Man::new(command)
-        .render(&mut bytes)
-        .map_err(|error| fail(&error))?;
-    String::from_utf8(bytes).map_err(|error| fail(&error))
+    let rendered = Man::new(command).render(&mut bytes);
+    rendered.map_err(|error| CliError::failed("write the manual page").cause(&error))?;
+    let page = String::from_utf8_lossy_owned(bytes);
+    // The generator's synopsis lists every flag, without its value. `.nh` keeps flags in one piece.
+    let (head, rest) = page.split_once(".SH SYNOPSIS\n").unwrap_or((&page, ""));
+    let rest = rest.find(".SH ").map_or("", |start| &rest[start..]);
+    let usage = usage.trim_prefix("Usage: ").replace('-', "\\-");
+    Ok(format!("{head}.nh\n.ad l\n.SH SYNOPSIS\n{usage}\n{rest}"))
 }

@@ -214,6 +214,10 @@ fn bash_completes_nodes_and_ids() {
         String::from_utf8(bash.output().unwrap().stdout).unwrap()
     };
     assert_eq!(complete("member replace a"), "ab\n");
+    assert_eq!(complete("member replace "), "ab\n");
+    assert_eq!(complete("member replace --wit"), "--with\n");
+    // With no word, bash completes the names of files.
+    assert_eq!(complete("restore "), "\n");
     assert_eq!(complete("member replace ab --with "), "ab\n");
     assert_eq!(complete("member remove -c b.yaml c"), "cd\n");
     assert_eq!(complete("member remove -c missing.yaml c"), "\n");

@@ -41,7 +41,7 @@ const APISERVER_WAIT: Duration = Duration::from_secs(180);
 /// Set topology: at the top of the cluster file to the target, stacked or external. Give each old
 /// member a topology: of its own. The plan adds the new members, checks that all hold the same
 /// data, and repoints the apiservers one at a time. The old members keep voting until you remove
-/// them (docs/guides/nodes.md).
+/// them.
 ///
 /// Example:
 ///   $ etcdha etcd move --dry-run
@@ -129,7 +129,7 @@ impl Report for MoveReport {
             page.hint(format!("Next: check it with {}", Query::Status));
         } else {
             page.hint(format!(
-                "Next: remove {}, one after the other (docs/guides/nodes.md)",
+                "Next: remove {}, one after the other",
                 self.still_voting.join(", ")
             ));
         }

@@ -27,7 +27,7 @@ use crate::cli::session::Session;
 /// systemd, static-pod and privileged-pod run the front end; hosts is its block in /etc/hosts.
 /// haproxy, keepalived (VRRP, beside haproxy), keepalived-lvs (IPVS on each node) and nginx are
 /// alternatives, as configuration of the distribution's service or, with --image, of a static pod.
-/// docs/guides/endpoint.md helps to choose. Only files written by etcdha are replaced.
+/// Only files written by etcdha are replaced.
 /// `etcdha undo` reverts it.
 ///
 /// Examples:

@@ -43,7 +43,7 @@ use crate::cli::{cluster_source, etcd};
 ///
 /// It is encrypted for the recipients of the cluster file, or for those that you name. Then the CAs,
 /// keys and manifests are saved too, encrypted on their hosts, so that `etcdha restore` can rebuild a
-/// cluster that has lost all its hosts. See docs/guides/backups.md.
+/// cluster that has lost all its hosts.
 ///
 /// Examples:
 ///   $ etcdha snapshot save /var/backups/etcd/          # etcd-20260203T040506Z.db

@@ -25,7 +25,7 @@ use crate::cli::session::Session;
 /// Check whether a snapshot is intact and can be restored
 ///
 /// Checks the SHA-256, every page, the order of every tree, every revision, lease, member and meta
-/// entry. Names the offset of each defect. The rules are listed in docs/reference/snapshot-rules.md.
+/// entry. Names the offset of each defect. `etcdha help ID` explains each rule.
 /// Of a directory it checks what `etcdha restore` would read, with the segments of a continuous backup.
 ///
 /// It also decrypts the files beside the snapshot, checks their keys, and says whether the backup

@@ -85,7 +85,7 @@ fn remaining_note(left: &[String]) -> Option<String> {
     };
     let names = left.join(", ");
     Some(format!(
-        "The plan ends there: {names} {verb} voting until you remove {them} (docs/guides/nodes.md)."
+        "The plan ends there: {names} {verb} voting until you remove {them}."
     ))
 }
 
@@ -166,7 +166,7 @@ members:
         what member add checks, what etcd repoint checks
         A note of member add.
         A note of etcd repoint.
-        The plan ends there: m1 keeps voting until you remove it (docs/guides/nodes.md).
+        The plan ends there: m1 keeps voting until you remove it.
         ");
         // A part with no steps left contributes no checks.
         assert_eq!(plan(0, 3, &[]).checked, ["what etcd repoint checks"]);

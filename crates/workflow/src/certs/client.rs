@@ -147,9 +147,10 @@ pub fn plan(request: &CertsRequest, names: &[String]) -> Result<(Plan, Context),
     let mut plan = Plan {
         command: "certs gen".into(),
         headline: format!(
-            "issue {} of cluster {}",
+            "issue {} of cluster {} for {}",
             counted(leaves.len(), "client certificate"),
-            spec.name
+            spec.name,
+            etcdha_model::some_of(leaves.iter().map(|leaf| leaf.subject.as_str()))
         ),
         steps,
         notes,

@@ -302,13 +302,18 @@ pub fn plan(options: &RevokeOptions, observation: &RevokeObservation, now: Times
             path: absolute(copy),
         })));
     }
+    let names = Vec::from_iter(added.iter().map(|target| match &target.certificate {
+        Some((_, subject)) => subject.clone(),
+        None => format!("the serial number {}", target.serial),
+    }));
     Plan {
         command: "certs revoke".into(),
         headline: format!(
             "revoke {} of the CA {}",
-            match added.len() {
-                1 => "1 certificate".to_owned(),
-                count => format!("{count} certificates"),
+            if names.is_empty() {
+                "no certificate".to_owned()
+            } else {
+                etcdha_model::some_of(names.iter().map(String::as_str))
             },
             observation.authority.subject()
         ),

@@ -52,8 +52,6 @@ use crate::cli::session::Session;
 ///   $ etcdha snapshot drill /var/backups/etcd \
 ///       --metrics-file /var/lib/prometheus/node-exporter/etcdha-drill.prom
 ///
-/// docs/guides/backups.md has a systemd timer for it.
-///
 /// Exit codes: 0 the backup works; 1 the drill could not run; 3 refused; 5 the backup does not
 /// work: the snapshot or its files are damaged, the server's data differs, or a spot key is missing
 /// or wrong

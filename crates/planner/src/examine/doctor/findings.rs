@@ -212,7 +212,7 @@ impl Examination {
             };
             // Which fault is the worst depends on how the cluster is used, so none is singled out.
             let message = format!(
-                "etcd {release} has {}; see docs/reference/releases.md#known-faults",
+                "etcd {release} has {}, which later releases have fixed",
                 counted(release.faults().count(), "known fault")
             );
             let finding = Finding::new(FindingId::ReleaseFaults, message);

@@ -8,6 +8,7 @@ use etcdha_pki::check::WARN_DAYS;
 use super::Examination;
 use crate::examine::overview::Overview;
 use crate::examine::status::MemberRole;
+use crate::findings::FindingId;
 use crate::findings::{Danger, grouped};
 
 /// The end of the timeline. Its scale is logarithmic, and style.css has the places of its marks.
@@ -110,7 +111,17 @@ fn findings(html: &mut Html, found: &Examination, title: &str, is_shown: impl Fn
             html.element("<p>", line, "</p>");
         }
         for line in finding.advice().unwrap_or_default().lines() {
-            html.element("<code>", line, "</code>");
+            let command = (line
+                .split_once(": etcdha ")
+                .map(|(prose, _)| prose.len() + 2))
+            .or(line.starts_with("etcdha ").then_some(0));
+            let (prose, command) = line.split_at(command.unwrap_or(line.len()));
+            if !prose.is_empty() {
+                html.element("<p>", prose, "</p>");
+            }
+            if !command.is_empty() {
+                html.element("<code>", command, "</code>");
+            }
         }
         html.raw("</article>");
     }
@@ -195,15 +206,16 @@ fn timeline(html: &mut Html, found: &Examination) {
 
 fn backups(html: &mut Html, found: &Examination) {
     html.raw("<h2>Backups</h2><table><tr><th>Job<th>Host<th>Last run<th>Result");
+    let is_insufficient = (found.findings.iter()).any(|it| it.id == FindingId::BackupInsufficient);
     for (kind, runs) in [("Snapshot", &found.snapshots), ("Drill", &found.drills)] {
         if runs.is_empty() {
             html.element("<tr><td>", kind, "<td colspan=3>none found");
         }
         for (host, run) in runs {
-            let (class, result) = if run.succeeded {
-                ("good", "ok")
-            } else {
-                ("critical", "failed")
+            let (class, result) = match (run.succeeded, is_insufficient && kind == "Snapshot") {
+                (false, _) => ("critical", "failed"),
+                (true, true) => ("warning", "saved, but not enough for a rebuild"),
+                (true, false) => ("good", "ok"),
             };
             html.element("<tr class=", class, "><td>")
                 .text(kind)
