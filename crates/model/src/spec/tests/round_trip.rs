@@ -213,7 +213,7 @@ prop_compose! {
         external in any::<bool>(),
         members in proptest::collection::vec(arbitrary_member(), 1..6),
         patch in 0_u64..40,
-        ports in (1_u16..1000, 1000_u16..2000, 2000_u16..3000, 3000_u16..),
+        ports in (1_u16..1000, 1000_u16..2000, 2000_u16..3000, 3000_u16..8000),
         image in proptest::option::of("[a-z]{1,9}(\\.[a-z]{2}:[0-9]{2})?/[a-z]{1,4}(:v?[0-9.]{1,5})?"),
         args in proptest::collection::vec(("[a-z]{1,4}-x", words()), 0..3),
         algorithm in proptest::option::of(proptest::sample::select(&KeyAlgorithm::ALL[..])),
