@@ -1,10 +1,6 @@
 //! One command of a scene, and what is expected of it.
 
-use super::open_work::CHECK_FAILS;
 use super::scene::Scene;
-
-/// What follows from an entry of the cluster file whose host has left. The operator has to delete it.
-pub(super) const STALE_ENTRY: &[&str] = &["apply fails", CHECK_FAILS];
 
 pub(super) struct Case {
     /// The command without `--yes`. It has only the arguments without which it would do nothing.

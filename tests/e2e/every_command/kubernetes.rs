@@ -3,24 +3,14 @@
 
 use etcdha_testbed::{Binaries, etcd_version};
 
-use super::case::{Case, STALE_ENTRY, refused, run};
-use super::open_work::CHECK_FAILS;
+use super::case::{Case, refused, run, unfinished};
+use super::open_work::{self, CHECK_FAILS};
 use super::scene::{MARK, Scene};
 use crate::guide::words;
 use crate::kubernetes::masters::{ETCD, Masters};
 use crate::takeover::fixture::{edit, etcdha, shell};
 
 const WORKER: (&str, &str) = ("w1", "roles: [worker]");
-
-/// What follows if one of three masters keeps its entry, and has no member.
-const WITHOUT_A_MEMBER: &[&str] = &[
-    "add 1 etcd member",
-    "endpoint-not-redundant",
-    "etcd-quorum",
-    "even-voters",
-    "member-removed",
-    CHECK_FAILS,
-];
 
 pub(super) fn scene() -> Scene {
     let hosts = Masters::initialized(&["m1", "m2", "m3", "w1", "w2"]);
@@ -133,14 +123,15 @@ fn members() -> Vec<Case> {
         run("member move-leader"),
         run("member update m2"),
         run("member replace m2").after(lose_the_data_of_m2),
-        run("member remove m2 --allow-quorum-risk").leaving(WITHOUT_A_MEMBER),
+        unfinished("member remove m2 --allow-quorum-risk"),
         run("member add m2"),
         run("member promote m2"),
-        run("apply --allow-quorum-risk")
-            .after(retire_m3)
+        run("reset m3 --allow-quorum-risk")
+            .after(renew_and_reboot)
+            .leaving(&["even-voters", "etcd-quorum", "endpoint-not-redundant"])
             .without(&["m3"]),
-        run("reset w1").without(&["w1"]).leaving(STALE_ENTRY),
-        run("node clean w1").without(&["w1"]).leaving(STALE_ENTRY),
+        run("reset w1").without(&["w1"]),
+        run("node clean w1").without(&["w1"]),
         run("reset").without_the_last(&["m1", "m2"]),
     ]
 }
@@ -184,6 +175,13 @@ fn lose_the_data_of_m2(scene: &mut Scene) {
     shell(scene.hosts.host("m2"), script);
 }
 
-fn retire_m3(scene: &mut Scene) {
-    scene.declare(&[("m1", ""), ("m2", ""), ("m3", "state: absent"), WORKER]);
+/// kubeadm's renewal and a reboot undo nothing that the commands before have done.
+fn renew_and_reboot(scene: &mut Scene) {
+    let before = open_work::known_to_etcdha(&scene.hosts);
+    for name in ["m1", "m2", "m3"] {
+        shell(scene.hosts.host(name), "kubeadm certs renew all");
+    }
+    scene.hosts.assert_works_across_a_reboot();
+    let open = open_work::once_settled(&scene.hosts, |work| before.contains(work));
+    assert!(open.is_subset(&before), "{open:?}");
 }

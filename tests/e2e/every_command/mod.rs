@@ -4,12 +4,15 @@
 //! A marked value is put into etcd, and every private key and credential is noted. Each command that
 //! has `--yes` then runs on a plain etcd and on Kubernetes. After each, the test searches its output,
 //! the operator's files, the store, and the hosts that have left. After each that exits with 0, it also
-//! looks for work that the command has left (`open_work.rs`). It reports all that it finds.
+//! looks for work that the command has left (`open_work.rs`), for outdated files in the next backup, and
+//! for flags that kubeadm would undo. It reports all that it finds.
 //!
 //! A new command needs a case in `plain.rs` and in `kubernetes.rs`.
 
 mod case;
 mod kubernetes;
+pub(crate) mod next_backup;
+mod next_upgrade;
 mod open_work;
 mod plain;
 mod scene;

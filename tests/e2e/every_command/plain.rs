@@ -4,7 +4,7 @@ use std::fs;
 
 use etcdha_testbed::{Binaries, EtcdRelease};
 
-use super::case::{Case, STALE_ENTRY, refused, run, unfinished};
+use super::case::{Case, refused, run, unfinished};
 use super::open_work::CHECK_FAILS;
 use super::scene::{MARK, Scene};
 use crate::etcd_only::empty_hosts;
@@ -110,17 +110,17 @@ fn members() -> Vec<Case> {
         run("member add e4={e4} --install-etcd etcd").leaving(&["even-voters"]),
         run("member promote e4"),
         run("member update e4"),
-        run("member remove e4")
-            .without(&["e4"])
-            .leaving(STALE_ENTRY),
-        run("node clean e4").without(&["e4"]).leaving(STALE_ENTRY),
+        run("member remove e4").without(&["e4"]),
+        run("member add e4").leaving(&["even-voters"]),
+        run("member remove e4").without(&["e4"]),
+        run("node clean e4").without(&["e4"]),
+        // The cluster file still has e5, which is left without etcd's program.
         run("undo")
             .after(interrupt_a_growth)
-            .leaving(&["apply would", CHECK_FAILS])
+            .leaving(&["apply would", "apply fails", CHECK_FAILS])
             .without(&["e5"]),
         run("member replace e2 --with e6 --install-etcd etcd")
             .after(declare_e6)
-            .leaving(STALE_ENTRY)
             .without(&["e2"]),
         run("apply --allow-quorum-risk")
             .after(retire_e3)

@@ -12,6 +12,7 @@ use regex::Regex;
 use super::case::Case;
 use super::open_work::{self, CHECK_FAILS, OpenWork};
 use super::secrets::{Secret, Secrets, visit_files};
+use super::{next_backup, next_upgrade};
 use crate::guide::words;
 use crate::kubernetes::masters::Masters;
 use crate::snapshot::store_server::{KEY_ID, SECRET, StoreServer};
@@ -185,7 +186,11 @@ impl Scene {
         let is_accepted = |work: &String| {
             before.contains(work) || case.leaves.iter().any(|part| work.contains(part))
         };
-        let open = open_work::once_settled(&self.hosts, is_accepted);
+        let mut open = open_work::once_settled(&self.hosts, is_accepted);
+        if !case.leaves.contains(&CHECK_FAILS) {
+            open.extend(next_backup::outdated_files(&self.hosts));
+            open.extend(next_upgrade::changed_flags(&self.hosts));
+        }
         let new = open.iter().filter(|work| !is_accepted(work));
         self.problems
             .extend(new.map(|work| (case.line, work.clone())));
@@ -215,9 +220,14 @@ impl Scene {
                 command
             }
         };
+        let begin = std::time::Instant::now();
         let output = capture(command.args(words(&line))).unwrap();
         let (code, text) = (output.status.code(), output.stdout + &output.stderr);
-        println!("$ etcdha {line}\n{text}{}\n", output.status);
+        println!(
+            "$ etcdha {line}\n{text}{} after {:.0?}\n",
+            output.status,
+            begin.elapsed()
+        );
         if !code.is_some_and(|code| case.codes.contains(&code)) {
             let problem = format!(
                 "ended with {}, not with one of {:?}",
