@@ -3,11 +3,14 @@
 use etcdha_examples::fields::Kind;
 use etcdha_testbed::{BedConfig, Binaries, EtcdRelease, Host, HostConfig, capture};
 
+use crate::every_command::next_backup;
+use crate::guide::words;
 use crate::kubernetes::masters::Masters;
 use crate::member_add::run::StepEvent;
 use crate::support::{PROGRAM, json};
 use crate::takeover::fixture::{assert_has, edit, etcdha, shell};
 use crate::three_masters::fields::try_each_field;
+use crate::three_masters::hand_back::assert_has_no_etcdha;
 
 const APPLY: &str = "apply --yes --install-etcd etcd";
 const RESTORE: &str = "restore backups/ --identity backup.key --yes";
@@ -201,6 +204,61 @@ fn a_restore_onto_reinstalled_hosts_that_is_killed_in_every_step_is_finished() {
     kill_in_every_step(hosts, &format!("{RESTORE} --install-etcd etcd"));
     assert_eq!(follow(hosts, &issued, "get word"), "word\nfirst\n");
     assert_tolerates_a_failure(hosts);
+}
+
+#[test]
+fn the_scheduled_backup_of_a_waiting_rotation_rebuilds_the_cluster_with_only_its_key() {
+    let hosts = &empty_hosts(&NAMES);
+    etcdha(hosts, 0, APPLY);
+    let issued = hosts.run_expecting(0, &words("certs gen --client billing"));
+    follow(hosts, &issued.stdout, "put word first");
+    hosts.record_writes();
+    let client = |script: &str| {
+        hosts
+            .operator()
+            .command("sh")
+            .args(["-ec", script])
+            .status()
+    };
+    assert!(client("cp -r pki/clients/billing old").unwrap().success());
+    etcdha(hosts, 5, "certs rotate etcd-ca --yes");
+    assert!(next_backup::save(hosts.host("e2")).unwrap());
+    let mut copy = std::process::Command::new("sh");
+    copy.args(["-ec", r#"cp -r "$0" "$1"; chown -R --reference "$2" "$1""#]);
+    copy.arg(hosts.host("e2").path("/var/backups/etcd"));
+    copy.args([hosts.file("backups"), hosts.file("backup.key")]);
+    assert!(copy.status().unwrap().success());
+
+    reinstall_all(hosts);
+    assert!(
+        client("rm -r etcdha.yaml .local/state/etcdha")
+            .unwrap()
+            .success()
+    );
+    etcdha(hosts, 0, &format!("{RESTORE} --install-etcd etcd"));
+    let with_old_files = issued.stdout.replace("pki/clients/billing", "old");
+    for command in [&issued.stdout, &with_old_files] {
+        assert_eq!(follow(hosts, command, "get word"), "word\nfirst\n");
+    }
+    etcdha(hosts, 0, "certs rotate etcd-ca --yes --allow-other-clients");
+    assert_eq!(follow(hosts, &issued.stdout, "get word"), "word\nfirst\n");
+    assert_tolerates_a_failure(hosts);
+}
+
+#[test]
+fn a_plain_etcd_that_is_handed_back_runs_without_etcdha() {
+    let hosts = &empty_hosts(&NAMES);
+    etcdha(hosts, 0, APPLY);
+    hosts.record_writes();
+    assert_has(
+        &etcdha(hosts, 3, "node clean --hand-back e1:6443 --yes"),
+        "no Kubernetes",
+    );
+    etcdha(hosts, 0, "node clean --hand-back --yes");
+    for name in NAMES {
+        assert_has_no_etcdha(hosts.host(name));
+    }
+    hosts.assert_works_across_a_reboot();
 }
 
 #[test]

@@ -13,6 +13,7 @@ pub(crate) mod fields;
 mod first_restart;
 mod frontend;
 mod frontend_load;
+pub(crate) mod hand_back;
 mod histories;
 mod in_use;
 mod ipvs_worker;

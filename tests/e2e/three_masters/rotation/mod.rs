@@ -15,6 +15,7 @@
 //! | Token Secrets keep their old tokens | `a_single_master_…` |
 //! | etcd's file keeps Secrets in clear text after their encryption | `all_keys_…` |
 
+mod hardened;
 mod moved_files;
 mod writer;
 
