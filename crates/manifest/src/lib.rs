@@ -5,6 +5,7 @@
 pub mod apiserver;
 mod attempt;
 pub mod bootstrap;
+pub mod cluster_file_edit;
 pub mod encryption_config;
 pub mod encryption_keys;
 mod error;
@@ -23,7 +24,6 @@ pub mod frontend;
 pub mod frontend_job;
 pub mod kubeadm;
 pub mod lint;
-pub mod member_lists;
 pub mod node_address;
 pub mod patch;
 pub mod pod;

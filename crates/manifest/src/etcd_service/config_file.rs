@@ -6,7 +6,7 @@
 
 use super::EtcdSettings;
 use crate::etcd_flags::{Kind, find};
-use crate::member_lists::{Typed, with_value, without_entry};
+use crate::yaml::edit::{Typed, with_value, without_entry};
 use crate::yaml::{NodeId, Scalar, Tree};
 
 const CLIENT_SECTION: &str = "client-transport-security";

@@ -15,6 +15,7 @@ pub mod component;
 mod error;
 mod etcd;
 mod etcd_servers;
+pub mod external_endpoints;
 mod init;
 mod join;
 pub mod kube_proxy;

@@ -1,5 +1,6 @@
 //! Reads manifests into the shared YAML tree as the kubelet would, and writes YAML.
 
+pub(crate) mod edit;
 mod parse;
 mod quote;
 mod write;

@@ -4,7 +4,7 @@ pub mod render;
 pub mod update;
 
 use etcdha_inventory::{Fact, KubernetesView};
-use etcdha_manifest::member_lists::{external_endpoints, with_external_endpoints};
+use etcdha_manifest::kubeadm::external_endpoints::{external_endpoints, with_external_endpoints};
 use etcdha_model::request::Query;
 use etcdha_model::{ClientUrl, ClusterSpec, Refusal, RefusalId, Topology, advice};
 use etcdha_steps::{Action, Plan, Step, Target, UpdateKubeadmConfig};

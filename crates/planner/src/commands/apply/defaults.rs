@@ -5,10 +5,10 @@ use std::path::Path;
 
 use etcdha_inventory::node_setup::FoundFile;
 use etcdha_manifest::EtcdSettings;
-use etcdha_manifest::etcd_release::settings_of;
-use etcdha_manifest::member_lists::{
+use etcdha_manifest::cluster_file_edit::{
     with_accepted_codes, with_ca, with_extra_args, with_scalar, with_setting,
 };
+use etcdha_manifest::etcd_release::settings_of;
 use etcdha_model::{
     CaFiles, ClusterSpec, Endpoint, EtcdVersion, ExtraArg, FileText, PlaneChoice, Refusal,
     RefusalId,

@@ -1,9 +1,9 @@
 //! The order of steps of `certs enable-tls`.
 
 use etcdha_manifest::ClusterState;
+use etcdha_manifest::cluster_file_edit::with_scalar;
 use etcdha_manifest::etcd_edit::pod_with;
 use etcdha_manifest::etcd_tls::{Changes, Round};
-use etcdha_manifest::member_lists::with_scalar;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, Refusal, RefusalId, Scheme, advice};
 use etcdha_steps::{Action, Plan, Step, Target, UpdateMember, WaitPublished, WaitTls, WriteFile};

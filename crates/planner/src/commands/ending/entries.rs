@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::nodes::is_node;
-use etcdha_manifest::member_lists::{with_changed_member, with_new_member};
+use etcdha_manifest::cluster_file_edit::{with_changed_member, with_new_member};
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, MemberSpec, MemberState, NodeName, Role};
 

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use etcdha_manifest::cluster_file_edit::{with_binary, with_extra_args, with_scalar};
 use etcdha_manifest::etcd_release::{image_of, settings_of, translated};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
-use etcdha_manifest::member_lists::{with_binary, with_extra_args, with_scalar};
 use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, Refusal, RefusalId, without_secret};
 use etcdha_steps::{Action, Target, UpdateKubeadmConfig, WriteFile};
 

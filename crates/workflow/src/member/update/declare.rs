@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use etcdha_host::{files, stat};
-use etcdha_manifest::member_lists::{with_addresses, with_setting};
+use etcdha_manifest::cluster_file_edit::{with_addresses, with_setting};
 use etcdha_model::{ClusterSpec, FileText, Host, NodeName, RefusalId};
 use etcdha_steps::{FileExpectation, WriteFile};
 

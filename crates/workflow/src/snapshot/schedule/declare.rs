@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use etcdha_host::{files, stat};
-use etcdha_manifest::member_lists::with_field;
+use etcdha_manifest::cluster_file_edit::with_field;
 use etcdha_model::{BackupSpec, ClusterSpec, FileText, RefusalId};
 use etcdha_steps::{Action, FileExpectation, Step, Target, WriteFile};
 use serde_json::Value;

@@ -1,78 +1,17 @@
-//! Edits the addresses that are stored outside their hosts: in kubeadm's
-//! ClusterConfiguration and in the cluster file. Also sets single values in etcd's own file.
-//!
-//! Invariant: no other byte changes. Values with anchors or aliases are not edited.
+//! Edits the members and the settings of a cluster file, and keeps all its other bytes.
 
 use std::net::IpAddr;
-use std::ops::Range;
 
-use etcdha_model::{ClientUrl, MemberSpec};
+use etcdha_model::MemberSpec;
 use serde_json::{Value, json};
 
 use super::EtcdSettings;
 use super::patch::content_end;
-use super::yaml::{NodeId, NodeKind, Style, Tree, Yaml, parse, quote_like, write_flow};
-
-/// `etcd.external.endpoints` of a ClusterConfiguration; empty if etcd is local.
-pub fn external_endpoints(text: &str) -> Vec<String> {
-    external_list(text, "endpoints")
-}
-
-fn external_list(text: &str, name: &str) -> Vec<String> {
-    let found = parse(text.as_bytes()).ok().and_then(|tree| {
-        let list = tree.get(external(&tree)?, name)?.value;
-        Some(
-            tree.items(list)
-                .iter()
-                .map(|url| tree.key(*url).to_owned())
-                .collect(),
-        )
-    });
-    found.unwrap_or_default()
-}
-
-/// Returns the ClusterConfiguration with these external endpoints. Its `httpEndpoints` follow, if
-/// it has any.
-pub fn with_external_endpoints(text: &str, urls: &[String]) -> Option<String> {
-    let edited = with_external_list(text, "endpoints", urls)?;
-    let old_http = external_list(text, "httpEndpoints");
-    let new_http = http_endpoints(&old_http, &external_endpoints(text), urls);
-    if new_http == old_http {
-        return Some(edited);
-    }
-    with_external_list(&edited, "httpEndpoints", &new_http)
-}
-
-fn with_external_list(text: &str, name: &str, urls: &[String]) -> Option<String> {
-    let tree = parse(text.as_bytes()).ok()?;
-    let edited = with_list(&tree, external(&tree)?, name, urls)?;
-    (external_list(&edited, name) == urls).then_some(edited)
-}
-
-/// Returns what `httpEndpoints` become when `endpoints` change from `old` to `new`.
-///
-/// Since 1.35, kubeadm stores a copy of `endpoints` there by default (`SetDefaults_ExternalEtcd`).
-/// A list of separate ports only loses the hosts that leave, because a new host's port is not known.
-fn http_endpoints(http: &[String], old: &[String], new: &[String]) -> Vec<String> {
-    let host = |url: &String| url.parse::<ClientUrl>().ok().map(|url| url.0.host);
-    let has_host_of = |urls: &[String], url: &String| {
-        host(url).is_some() && urls.iter().any(|other| host(other) == host(url))
-    };
-    let leaves = |url: &String| {
-        if old.contains(url) {
-            !new.contains(url)
-        } else {
-            has_host_of(old, url) && !has_host_of(new, url)
-        }
-    };
-    let mut urls = http.to_vec();
-    urls.retain(|url| !leaves(url));
-    let is_copy = http.iter().any(|url| old.contains(url));
-    if is_copy {
-        urls.extend(new.iter().filter(|url| !http.contains(url)).cloned());
-    }
-    urls
-}
+use super::yaml::edit::{
+    Typed, flow, indent_of, key, line_end, new_line, prepended, replaced, unshared, with_entry,
+    with_items, with_list, with_value, without_entry, without_key, word,
+};
+use super::yaml::{NodeId, NodeKind, Tree, Yaml, parse, quote_like, write_flow};
 
 /// Returns the cluster file with new addresses for a member.
 pub fn with_addresses(text: &str, name: &str, address: IpAddr, extra: &[IpAddr]) -> Option<String> {
@@ -290,27 +229,6 @@ pub fn with_ca(text: &str, cert: &str, key: &str) -> Option<String> {
     with_entry(&tree, "pki", "ca", &format!("{{{}}}", entries.join(", ")))
 }
 
-/// A value in the type that its reader expects.
-#[derive(Clone, Copy)]
-pub(crate) enum Typed<'a> {
-    /// A boolean or a number, which has no quotes.
-    Literal(&'a str),
-    /// A string, even if it looks like a number.
-    Text(&'a str),
-    List(&'a [String]),
-}
-
-impl<'a> Typed<'a> {
-    /// Takes the value for a boolean or a number if it looks like one.
-    pub(crate) fn guess(value: &'a str) -> Self {
-        if matches!(value, "true" | "false") || value.parse::<i128>().is_ok() {
-            Self::Literal(value)
-        } else {
-            Self::Text(value)
-        }
-    }
-}
-
 /// Returns the document with a scalar set, at the top level or in a section. Without a value, its
 /// entry is deleted.
 pub fn with_scalar(
@@ -325,197 +243,6 @@ pub fn with_scalar(
     }
 }
 
-/// Returns the document with a value set, at the top level or in a section.
-pub(crate) fn with_value(
-    text: &str,
-    section: Option<&str>,
-    name: &str,
-    value: Typed<'_>,
-) -> Option<String> {
-    let tree = parse(text.as_bytes()).ok()?;
-    let value = match value {
-        Typed::Literal(literal) => literal.to_owned(),
-        Typed::Text(text) => word(&tree, text),
-        Typed::List(items) => flow(&tree, items),
-    };
-    let (root, entry) = (tree.root(), format!("{}: {value}", word(&tree, name)));
-    if let Some(mapping) = section.map_or(Some(root), |it| unshared(&tree, root, it))
-        && let Some(old) = key(&tree, mapping, name)
-    {
-        let span = entry_span(&tree, old, unshared(&tree, mapping, name)?)?;
-        return replaced(&tree, span, &entry);
-    }
-    if let Some(section) = section {
-        return with_entry(&tree, section, name, &value);
-    }
-    if tree.is_flow(root) {
-        return prepended(&tree, root, &entry);
-    }
-    let indent = indent_of(&tree, tree.entries(root).first()?.0);
-    let end = tree.text().trim_end().len();
-    replaced(&tree, end..end, &(new_line(&tree, indent) + &entry))
-}
-
-/// Returns the document without an entry, which may be missing already. A section goes with its
-/// last entry, because it would otherwise become null.
-pub(crate) fn without_entry(text: &str, section: Option<&str>, name: &str) -> Option<String> {
-    let tree = parse(text.as_bytes()).ok()?;
-    let mapping = match section {
-        Some(section) => tree.get(tree.root(), section).map(|entry| entry.value),
-        None => Some(tree.root()),
-    };
-    let Some(mapping) = mapping.filter(|mapping| tree.get(*mapping, name).is_some()) else {
-        return Some(text.to_owned());
-    };
-    if let Some(section) = section
-        && tree.entries(mapping).len() == 1
-    {
-        return without_entry(text, None, section);
-    }
-    without_key(&tree, mapping, name)
-}
-
-fn without_key(tree: &Tree, mapping: NodeId, name: &str) -> Option<String> {
-    let Some(found) = key(tree, mapping, name) else {
-        return Some(tree.text().to_owned());
-    };
-    let span = entry_span(tree, found, unshared(tree, mapping, name)?)?;
-    let (before, after) = (tree.text().get(..span.start)?, tree.text().get(span.end..)?);
-    if tree.is_flow(mapping) {
-        // The comma after it goes too, or for the last entry the one before it.
-        return Some(match after.trim_start().strip_prefix(',') {
-            Some(rest) => [before, rest.trim_start()].concat(),
-            None => [before.trim_end().trim_end_matches(','), after].concat(),
-        });
-    }
-    let after = after.trim_start_matches([' ', '\t']);
-    if after.starts_with('#') {
-        return Some([before, after].concat());
-    }
-    let next_line = after.split_once('\n').map_or("", |(_, rest)| rest);
-    let line = before.trim_end_matches(' ');
-    // The next key takes the place after the dash of a list's item.
-    if line.ends_with('-') {
-        return Some([before, next_line.trim_start_matches(' ')].concat());
-    }
-    Some([line, next_line].concat())
-}
-
-/// The bytes from a key to the end of its value, or to its colon if it has none.
-fn entry_span(tree: &Tree, key: NodeId, value: NodeId) -> Option<Range<usize>> {
-    let key = &tree.node(key).span;
-    let end = if tree.is_null(value) && tree.node(value).span.is_empty() {
-        key.end + tree.text().get(key.end..)?.find(':')? + 1
-    } else {
-        tree.text()
-            .get(..content_end(tree, value))?
-            .trim_end()
-            .len()
-    };
-    Some(key.start..end)
-}
-
-fn with_entry(tree: &Tree, section: &str, name: &str, yaml: &str) -> Option<String> {
-    let (text, root) = (tree.text(), tree.root());
-    let entry = format!("{}: {yaml}", word(tree, name));
-    let Some(heading) = key(tree, root, section) else {
-        if tree.is_flow(root) {
-            return prepended(tree, root, &format!("{}: {{{entry}}}", word(tree, section)));
-        }
-        let (line_break, first) = (new_line(tree, 0), tree.entries(root).first()?.0);
-        let indent = " ".repeat(indent_of(tree, first));
-        let end = if text.ends_with('\n') {
-            ""
-        } else {
-            &line_break
-        };
-        return Some(format!(
-            "{text}{end}{indent}{section}:{line_break}{indent}  {entry}{line_break}"
-        ));
-    };
-    let mapping = unshared(tree, root, section)?;
-    if let Some(old) = key(tree, mapping, name) {
-        let end = tree.node(unshared(tree, mapping, name)?).span.end;
-        return replaced(tree, tree.node(old).span.start..end, &entry);
-    }
-    if tree.is_flow(mapping) {
-        return prepended(tree, mapping, &entry);
-    }
-    let first = tree.entries(mapping).first();
-    let indent = first.map_or(indent_of(tree, heading) + 2, |it| indent_of(tree, it.0));
-    let at = line_end(tree, tree.node(heading).span.end);
-    replaced(tree, at..at, &(new_line(tree, indent) + &entry))
-}
-
-/// Adds the first entry to a mapping in braces.
-fn prepended(tree: &Tree, mapping: NodeId, entry: &str) -> Option<String> {
-    let comma = if tree.entries(mapping).is_empty() {
-        ""
-    } else {
-        ", "
-    };
-    let at = tree.node(mapping).span.start + 1;
-    replaced(tree, at..at, &format!("{entry}{comma}"))
-}
-
-/// Gives a list new items and keeps its comments, or returns `None` if that is not possible.
-fn with_list(tree: &Tree, mapping: NodeId, name: &str, items: &[String]) -> Option<String> {
-    let (text, list) = (tree.text(), unshared(tree, mapping, name)?);
-    if tree.items(list).is_empty() || tree.is_flow(list) {
-        let mut span = tree.node(list).span.clone();
-        let mut new = flow(tree, items);
-        if span.is_empty() {
-            let after_key = tree.node(key(tree, mapping, name)?).span.end;
-            let at = after_key + text.get(after_key..)?.find(':')? + 1;
-            (span, new) = (at..at, format!(" {new}"));
-        }
-        let has_comment = text.get(span.clone())?.contains('#');
-        return replaced(tree, span, &new).filter(|_| !has_comment);
-    }
-    let mut wanted = items.iter().peekable();
-    let stays = |item: &NodeId| wanted.next_if(|it| *it == tree.key(*item)).is_some();
-    let kept = Vec::from_iter(tree.items(list).iter().map(stays));
-    with_items(tree, list, &kept, wanted.map(|it| word(tree, it)))
-}
-
-/// Removes the items of a list with dashes that are not `kept`, and appends others. The comments
-/// before and after an item stay.
-fn with_items(
-    tree: &Tree,
-    list: NodeId,
-    kept: &[bool],
-    added: impl Iterator<Item = String>,
-) -> Option<String> {
-    let (text, mut out, mut copied, mut indent) = (tree.text(), String::new(), 0, 0);
-    for (item, is_kept) in tree.items(list).iter().zip(kept) {
-        let span = tree.node(*item).span.start..content_end(tree, *item);
-        let before = text.get(..span.start)?.trim_end_matches(' ');
-        let dash = before.strip_suffix('-')?;
-        let line = dash.trim_end_matches(' ');
-        indent = dash.len() - line.len();
-        if *is_kept {
-            continue;
-        }
-        let end = line_end(tree, span.end);
-        let comment = text.get(span.end..end)?.trim_start();
-        let line = line.strip_suffix('\n')?;
-        let kept = match comment {
-            "" => line.trim_suffix('\r'),
-            _ => dash,
-        };
-        out.extend([text.get(copied..kept.len())?, comment]);
-        copied = end;
-    }
-    let end = line_end(tree, content_end(tree, list));
-    out += text.get(copied..end)?;
-    out.extend(added.map(|it| format!("{}- {it}", new_line(tree, indent))));
-    Some(out + text.get(end..)?)
-}
-
-fn external(tree: &Tree) -> Option<NodeId> {
-    unshared(tree, unshared(tree, tree.root(), "etcd")?, "external")
-}
-
 fn member(tree: &Tree, name: &str) -> Option<NodeId> {
     let mut members = tree
         .items(unshared(tree, tree.root(), "members")?)
@@ -525,54 +252,6 @@ fn member(tree: &Tree, name: &str) -> Option<NodeId> {
         tree.get(*member, "name")
             .is_some_and(|it| tree.key(it.value) == name)
     })
-}
-
-/// Looks up a value that is not shared through an anchor, alias or merge key.
-fn unshared(tree: &Tree, mapping: NodeId, name: &str) -> Option<NodeId> {
-    let entry = tree.get(mapping, name)?;
-    (!entry.shared && !tree.node(entry.value).anchored).then_some(entry.value)
-}
-
-fn key(tree: &Tree, mapping: NodeId, name: &str) -> Option<NodeId> {
-    let mut keys = tree.entries(mapping).iter().map(|(key, _)| *key);
-    keys.find(|key| tree.key(*key) == name)
-}
-
-/// Writes a key or a value. A file in JSON stays JSON, for the programs that wrote it.
-fn word(tree: &Tree, text: &str) -> String {
-    let is_json = tree.is_flow(tree.root());
-    let style = if is_json {
-        Style::DoubleQuoted
-    } else {
-        Style::Plain
-    };
-    quote_like(style, text, true)
-}
-
-fn flow(tree: &Tree, items: &[String]) -> String {
-    let items: Vec<_> = items.iter().map(|it| word(tree, it)).collect();
-    format!("[{}]", items.join(", "))
-}
-
-fn indent_of(tree: &Tree, key: NodeId) -> usize {
-    let (text, start) = (tree.text(), tree.node(key).span.start);
-    let line = text.get(..start).and_then(|it| it.rsplit('\n').next());
-    line.map_or(0, |it| it.trim_start_matches('\u{feff}').chars().count())
-}
-
-fn line_end(tree: &Tree, offset: usize) -> usize {
-    let rest = tree.text().get(offset..).unwrap_or_default();
-    offset + rest.find(['\r', '\n']).unwrap_or(rest.len())
-}
-
-fn new_line(tree: &Tree, indent: usize) -> String {
-    let is_crlf = tree.text().contains("\r\n");
-    (if is_crlf { "\r\n" } else { "\n" }).to_owned() + &" ".repeat(indent)
-}
-
-fn replaced(tree: &Tree, range: Range<usize>, new: &str) -> Option<String> {
-    let text = tree.text();
-    Some([text.get(..range.start)?, new, text.get(range.end..)?].concat())
 }
 
 #[cfg(test)]
@@ -627,44 +306,6 @@ mod tests {
             with_extra_args(&text, &settings.into()).unwrap(),
             format!("{stays}  - {{name: b, value: \"new\"}}\nname: n\n")
         );
-    }
-
-    #[test]
-    fn only_the_endpoints_change() {
-        let text = "etcd:\n  external:\n    endpoints:\n    - https://a:2379\n    - https://b:2379\n    keyFile: /k\n";
-        assert_eq!(
-            external_endpoints(text),
-            ["https://a:2379", "https://b:2379"]
-        );
-        let urls = ["https://[fd00::1]:2379".to_owned()];
-        let edited = with_external_endpoints(text, &urls).unwrap();
-        let end = "endpoints:\n    - \"https://[fd00::1]:2379\"\n    keyFile: /k\n";
-        assert!(edited.ends_with(end), "{edited}");
-        assert_eq!(with_external_endpoints(&edited, &urls), Some(edited));
-        assert_eq!(with_external_endpoints("etcd: {local: {}}", &urls), None);
-    }
-
-    #[test]
-    fn the_endpoints_for_http_follow_the_others() {
-        let head = "etcd:\n  external:\n    endpoints: ['https://a:2379', 'https://b:2379']\n";
-        let urls = ["https://b:2379", "https://c:2379"].map(str::to_owned);
-        let cases: [(&[&str], &[&str]); 4] = [
-            (&["a:2379", "b:2379"], &["b:2379", "c:2379"]),
-            (&["a:2381", "b:2381"], &["b:2381"]),
-            (&["a:2381"], &[]),
-            (&["balancer:2379"], &["balancer:2379"]),
-        ];
-        for (before, after) in cases {
-            let items = before.iter().map(|it| format!("    - https://{it}\n"));
-            let items = String::from_iter(items);
-            let text = format!("{head}    httpEndpoints:\n{items}    keyFile: /k\n");
-            let edited = with_external_endpoints(&text, &urls).unwrap();
-            assert_eq!(external_endpoints(&edited), urls);
-            let after = Vec::from_iter(after.iter().map(|it| format!("https://{it}")));
-            assert_eq!(external_list(&edited, "httpEndpoints"), after, "{edited}");
-        }
-        let edited = with_external_endpoints(head, &urls).unwrap();
-        assert!(!edited.contains("httpEndpoints"), "{edited}");
     }
 
     #[test]
