@@ -26,8 +26,8 @@ pub use engine::{
 pub use error::StepError;
 pub use journal::Journal;
 pub use operations::{
-    etcd_failure, is_left_empty, is_lost, kept_key_suffix, kept_path, logged_by_pod, undone_path,
-    wait_until_published, writes_since,
+    etcd_failure, is_left_empty, is_lost, kept_key_suffix, kept_path, logged_by_pod,
+    recorded_authority, undone_path, wait_until_published, writes_since,
 };
 pub use poll::Poll;
 pub use receipt_file::{ReceiptError, load_receipt, load_trusted_receipt, store_receipt};

@@ -5,20 +5,18 @@
 
 use std::path::Path;
 
-use etcdha_host::client_key::KeyFile;
 use etcdha_host::node::Node;
 use etcdha_host::pairs::certificate_mode;
 use etcdha_host::{files, stat};
 use etcdha_model::request::Key;
 use etcdha_pki::inspect::{CertificateFacts, certificates, first_certificate, signed_by};
-use etcdha_pki::{CertificateAuthority, reissue};
+use etcdha_pki::reissue;
 use etcdha_steps::certificate_file::{Chain, append_cross, pem};
 use etcdha_steps::key_rotation::{AUTHORITIES, RotationRecord, cross_file};
 
 use super::issuing::pki;
-use super::record_rotation::read_record;
+use super::record_rotation::{read_record, recorded_authority};
 use crate::error::StepError;
-use crate::remote_keys::parse_key;
 
 /// Does nothing on a master whose CAs were never rotated.
 pub(super) fn append(node: &Node, directory: &Path) -> Result<(), StepError> {
@@ -58,8 +56,7 @@ fn from_new_ca(
     if signed_by(leaf, &first_certificate(ca.old.as_bytes()).map_err(pki)?).is_err() {
         return Ok(None);
     }
-    let key = parse_key(&KeyFile::of(&path, ca.key.0.as_bytes().to_vec()), None).map_err(pki)?;
-    let authority = CertificateAuthority::from_pem(ca.new.as_bytes(), key).map_err(pki)?;
+    let authority = recorded_authority(&path, ca).map_err(StepError::Message)?;
     let validity = leaf.not_before..=leaf.not_after.min(authority.not_after());
     let signed = reissue(&leaf.der, &authority, validity).map_err(pki)?;
     Ok(Some(vec![

@@ -140,6 +140,7 @@ mod certificate_tests;
 
 use etcdha_steps::{Action, Outcome, with_parameters};
 pub use kubeadm_files::{is_left_empty, is_lost};
+pub use record_rotation::recorded_authority;
 pub use static_pod::{etcd_failure, logged_by_pod};
 pub use store_ca::{kept_key_suffix, kept_path};
 pub use swap_data::{undone_path, writes_since};

@@ -5,9 +5,11 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::request_token;
-use etcdha_host::files;
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::node::Node;
-use etcdha_steps::key_rotation::{RotationRecord, SecretText};
+use etcdha_host::{HostPath, files};
+use etcdha_pki::CertificateAuthority;
+use etcdha_steps::key_rotation::{RecordedAuthority, RotationRecord, SecretText};
 use etcdha_steps::{Outcome, RecordPart, RecordRotation};
 use zeroize::Zeroizing;
 
@@ -17,6 +19,7 @@ use crate::apiserver::api_access;
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::error::StepError;
+use crate::remote_keys::parse_key;
 
 const MODE: u32 = 0o600;
 
@@ -59,6 +62,19 @@ pub(super) fn read_record(node: &Node, directory: &Path) -> Result<RotationRecor
     let path = node.path(directory.join(RotationRecord::FILE_NAME));
     RotationRecord::parse(&Zeroizing::new(files::read(&path)?))
         .map_err(|why| StepError::Message(format!("{path}: {why}")))
+}
+
+/// Loads a new CA from the record at `path`. It signs on the host of that file.
+///
+/// # Errors
+/// Why its key or its certificate can't be used.
+pub fn recorded_authority(
+    path: &HostPath,
+    ca: &RecordedAuthority,
+) -> Result<CertificateAuthority, String> {
+    let key = KeyFile::of(path, ca.key.0.as_bytes().to_vec());
+    let key = parse_key(&key, None).map_err(|error| error.to_string())?;
+    CertificateAuthority::from_pem(ca.new.as_bytes(), key).map_err(|error| error.to_string())
 }
 
 /// Returns 32 random bytes in base64, which every provider with keys takes.

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use etcdha_engine::{generate_key, load_credentials, parse_key};
+use etcdha_engine::{generate_key, load_credentials, parse_key, recorded_authority};
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files;
 use etcdha_host::node::Node;
@@ -13,7 +13,7 @@ use etcdha_inventory::certificate_files::{BACKDATE, CertificateUse, YEAR, kubern
 use etcdha_inventory::keys::{KeyRotation, NewAuthority};
 use etcdha_model::{RefusalId, Sha256, file_text, hex};
 use etcdha_pki::inspect::{CertificateFacts, certificates, first_certificate};
-use etcdha_pki::{CaRequest, CaSection, CertificateAuthority, Subject, issue_ca, reissue};
+use etcdha_pki::{CaRequest, CaSection, Subject, issue_ca, reissue};
 use etcdha_planner::commands::cert_lifetime::draft::{cannot_sign, is_leaf_of};
 use etcdha_planner::commands::cert_lifetime::keys::preflight::old_ca;
 use etcdha_planner::commands::cert_lifetime::rotated_ca;
@@ -71,10 +71,7 @@ fn open(
     let refuse = |why: &dyn Display| unusable(node, path, why);
     let mut authorities = BTreeMap::new();
     for (name, ca) in &record.authorities {
-        let key = KeyFile::of(&node.path(path), ca.key.0.as_bytes().to_vec());
-        let key = parse_key(&key, None).map_err(|error| refuse(&error))?;
-        let authority = CertificateAuthority::from_pem(ca.new.as_bytes(), key)
-            .map_err(|error| refuse(&error))?;
+        let authority = recorded_authority(&node.path(path), ca).map_err(|why| refuse(&why))?;
         let [old, new] = [&ca.old, &ca.new]
             .map(|text| first_certificate(text.as_bytes()).map_err(|error| refuse(&error)));
         let cross = certificates(ca.cross.as_bytes()).map_err(|error| refuse(&error))?;
