@@ -224,7 +224,7 @@ fn aftermath(course: &Course, spec: &ClusterSpec) -> Vec<String> {
     let mut lines = vec!["The keys are replaced. Every apiserver has restarted since, which has ended all open watches.".to_owned()];
     for key in &course.keys {
         lines.extend(match key {
-            Key::Ca => Some("Every apiserver, controller manager, scheduler and kubelet has refused the old administrator.".to_owned()),
+            Key::Ca => Some("Every apiserver, controller manager and scheduler has refused the old administrator, and so has every kubelet that has a serving certificate.".to_owned()),
             Key::FrontProxyCa => Some("Every apiserver has refused the old certificate of the front proxy.".to_owned()),
             Key::ServiceAccounts => Some("Every apiserver has refused a token of the old key.".to_owned()),
             Key::Encryption => Some("No current value in etcd has an old encryption key. Earlier backups need those keys, which each master keeps beside its configuration.".to_owned()),
