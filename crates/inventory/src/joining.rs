@@ -10,7 +10,7 @@ use etcdha_model::host::{Account, DataDirState};
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, EtcdVersion, FileText, MemberId, NodeName};
 use etcdha_pki::{CertificateKind, Name, TemplateSet};
-use etcdha_steps::WriteFile;
+use etcdha_steps::{RemoveFile, WriteFile};
 
 use crate::{PairState, PeerCa};
 
@@ -79,6 +79,9 @@ pub struct JoiningHost {
     pub certificates: Vec<(CertificateKind, PairState)>,
     /// The subjects that its certificates keep if they are reissued.
     pub subjects: Vec<(CertificateKind, Name)>,
+    /// The steps that remove what it has from before a renewal or a rotation of the cluster's CA. The
+    /// other fields count on them.
+    pub outdated_files: Vec<RemoveFile>,
     /// The CA's certificate on the host.
     pub ca_file: CaFileState,
     /// The step that gives it the CA for peers, if there is one and it lacks that.

@@ -54,6 +54,7 @@ pub fn empty_hosts(spec: &ClusterSpec, names: &[NodeName]) -> Joining {
             free_bytes: 40 << 30,
             certificates: kinds.map(|kind| (kind, PairState::Missing)).collect(),
             subjects: Vec::new(),
+            outdated_files: Vec::new(),
             ca_file: CaFileState::Missing,
             peer_ca_file: None,
             shared_files: Vec::new(),

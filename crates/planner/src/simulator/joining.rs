@@ -22,6 +22,11 @@ impl CommandFacts for Joining {
             Action::MakeLeaves(make) if make.leaves.iter().any(|leaf| leaf.kind != "apiserver") => {
                 give_leaves(self, on);
             }
+            Action::RemoveFile(removed) => {
+                if let Some(host) = new_host(self, on) {
+                    host.outdated_files.retain(|it| it != removed);
+                }
+            }
             Action::InstallCa(_) => give_ca(self, on),
             Action::CopyFromMaster(copy) => copy_ca(inventory, self, on, copy),
             Action::WriteFile(file) => write(inventory, self, on, file),

@@ -1,11 +1,14 @@
 //! The files that show that keys are being rotated.
 
+use std::path::PathBuf;
+
 use etcdha_host::files::FileError;
 use etcdha_host::{HostPath, parallel_map, stat};
 use etcdha_inventory::Fact;
 use etcdha_inventory::backup_files::CA_ROTATION_FILE;
 use etcdha_inventory::certificate_files::kubernetes_dir;
 use etcdha_model::CaFiles;
+use etcdha_pki::ca_paths_of;
 use etcdha_steps::key_rotation::RotationRecord;
 
 use super::inventory::locate;
@@ -15,6 +18,12 @@ use crate::hosts::ca_location::{is_reachable, on_node, rotation_files};
 /// The file of a rotation that is under way, unless its host is down.
 pub(crate) fn rotation_file(spec: &Cluster) -> Result<Option<HostPath>, FileError> {
     file_beside(spec, &rotation_place(spec)?)
+}
+
+/// Returns the path at which a member has its copy of a rotation's file.
+pub(crate) fn usual_rotation_file(spec: &Cluster) -> PathBuf {
+    let key = spec.pki.host_dir.join(ca_paths_of(&spec.pki).key);
+    key.with_file_name(CA_ROTATION_FILE)
 }
 
 /// Returns the CA's files beside which a rotation is under way, or beside which one would begin.

@@ -176,6 +176,9 @@ impl<'a> Builder<'a> {
         for action in preparations {
             self.push(on, action.clone());
         }
+        for file in &target.outdated_files {
+            self.push(on, Action::RemoveFile(file.clone()));
+        }
         let directory = &self.request.spec.pki.host_dir;
         if target.ca_file == CaFileState::Missing {
             let path = ca_in(directory, &self.request.spec);

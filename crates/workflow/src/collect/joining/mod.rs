@@ -2,6 +2,7 @@
 
 pub(crate) mod inherit;
 mod links;
+mod outdated_files;
 mod shared_files;
 
 use std::net::IpAddr;
@@ -14,7 +15,7 @@ use etcdha_host::http::request::HttpTls;
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, http, parallel_map, probe, systemd, tcp};
 use etcdha_inventory::joining::{
-    CaFileState, ConsistencyError, Joining, JoiningHost, JoiningService, PortState,
+    CaFileState, CaKeyCopies, ConsistencyError, Joining, JoiningHost, JoiningService, PortState,
 };
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{CaCopy, Inventory, MANIFEST_DIR, PairState, PeerCa};
@@ -96,8 +97,13 @@ pub(crate) async fn observe(
             .is_some()
     };
     let current: Vec<_> = running.into_iter().filter(is_current).collect();
+    let mut ca_key = crate::certs::key_copies::observe(spec);
+    if let Some(CaKeyCopies { holders, path, .. }) = &mut ca_key {
+        let loses_key = |host: &&JoiningHost| host.outdated_files.iter().any(|it| it.path == *path);
+        holders.retain(|name| hosts.iter().filter(loses_key).all(|it| it.name != *name));
+    }
     let joining = Joining {
-        ca_key: crate::certs::key_copies::observe(spec),
+        ca_key,
         links: links::observe(spec, &current, &new_members)?,
         consistency: consistency.map_err(ConsistencyError::from),
         clocks,
@@ -227,10 +233,16 @@ fn target(
     let spec = &request.spec;
     let node = spec.node(member);
     let manifest = node.read(&supervisor_file(spec, member))?;
+    let outdated_files = outdated_files::find(spec, member, standard.trusted)?;
+    let is_outdated = |path: &Path| outdated_files.iter().any(|it| it.path == path);
     let mut certificates = Vec::new();
     let mut subjects = Vec::new();
     for kind in kinds_of(spec, member) {
         let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
+        if is_outdated(&paths.cert) {
+            certificates.push((kind, PairState::Missing));
+            continue;
+        }
         let trusted = PeerCa::trusted_for(peer_ca, kind, standard.trusted);
         let state = check_pair(
             PairCriteria {
@@ -273,7 +285,12 @@ fn target(
         free_bytes: node.free_bytes(&data_path)?,
         certificates,
         subjects,
-        ca_file: ca_file(&node, request, standard.trusted)?,
+        ca_file: if outdated_files.is_empty() {
+            ca_file(&node, request, standard.trusted)?
+        } else {
+            CaFileState::Missing
+        },
+        outdated_files,
         shared_files: shared.map_or(Ok(Vec::new()), |shared| shared.due_on(&node))?,
         peer_ca_file: match peer_ca {
             Some(ca) => peer_ca::installation(ca, &node)??,

@@ -286,7 +286,7 @@ fn check_certificates(
     let mut must_issue = target.ca_file == CaFileState::Missing;
     if target.ca_file == CaFileState::Foreign {
         let what = format!(
-            "the CA file on {} is not the CA this cluster trusts, or predates its renewal",
+            "the CA file on {} is not the CA this cluster trusts",
             target.name
         );
         let fix = "move it away: etcdha puts the right one there";
