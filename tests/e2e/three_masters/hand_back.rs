@@ -131,7 +131,14 @@ fn the_endpoint_keeps_its_name_once_that_leads_to_a_load_balancer() {
         )
     };
     let old_proxies = proxies();
-    etcdha(masters, 0, "node clean --hand-back api.internal:6443 --yes");
+    // This copy of the file is older than the front end. Only the cluster's record has that.
+    declare(masters, &nodes, "");
+    let hand_back = "node clean --hand-back api.internal:6443 --yes";
+    let m1 = masters.host("m1");
+    shell(m1, "mv /var/lib/etcdha/applied.json /root");
+    assert_has(&etcdha(masters, 3, hand_back), "the cluster file lacks");
+    shell(m1, "mv /root/applied.json /var/lib/etcdha");
+    etcdha(masters, 0, hand_back);
     assert!(proxies().lines().all(|pod| !old_proxies.contains(pod)));
     for name in nodes {
         assert_has_no_etcdha(masters.host(name));

@@ -18,16 +18,18 @@ use etcdha_model::kubernetes::config_map_path;
 use etcdha_model::{Endpoint, MemberSpec, NodeName, file_text};
 use etcdha_planner::commands::apply::facts::no_apiserver;
 use etcdha_planner::commands::apply::hand_back::{self, HandBackFacts, Installed, Part};
+use etcdha_planner::commands::apply::reset::ensure_all_declared;
 use etcdha_planner::commands::frontend::proxy::removal as proxy_removal;
 use etcdha_planner::commands::schedule::{ENVIRONMENT_FILE, removal_from_leaving};
 use etcdha_planner::frontend_files::is_hosts_file;
 use etcdha_steps::{Action, ApplyAddon, Plan, RecordSettings, StoreCa};
 
 use super::resolve::resolve;
-use super::{ApplyRequest, observe, preflight, setup, wipe};
+use super::{ApplyRequest, observe, preflight, reset, setup, wipe};
 use crate::certs::retired;
 use crate::certs::rotation_file::rotation_fact;
 use crate::frontend::proxy;
+use crate::hosts::applied;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::run::phases::{Phase, Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
@@ -56,7 +58,7 @@ pub struct HandBack {
 struct Sources {
     /// It has the cluster as it is afterwards.
     request: ApplyRequest,
-    /// The cluster as its file has it.
+    /// The cluster with the settings that were last applied.
     declared: Cluster,
     endpoint: Option<Endpoint>,
 }
@@ -87,8 +89,11 @@ impl HandBack {
         mut request: ApplyRequest,
         endpoint: Option<Endpoint>,
     ) -> Result<Self, ObserveError> {
-        let declared = request.spec.clone();
+        let mut declared = request.spec.clone();
         hand_back::ensure_all_reached(&preflight::check_access(&declared)?)?;
+        // An outdated file may lack a member, or the front end that serves the named endpoint.
+        ensure_all_declared(&declared, &reset::observe_members(&request).await?)?;
+        applied::read(&declared).put_into(&mut declared.spec);
         request.set_spec(declared.with_spec(hand_back::handed_back(&declared, endpoint.as_ref())));
         let sources = Sources {
             request,
@@ -99,7 +104,7 @@ impl HandBack {
         let mut rotation = sources.request.empty_inventory();
         rotation.rotation = rotation_fact(spec);
         let older_pods = Box::pin(retired::older_pods(spec)).await?;
-        hand_back::check(&facts, &rotation, &older_pods)?;
+        hand_back::check(spec, &facts, &rotation, &older_pods)?;
         // While the front end has the name, the nodes can't tell where DNS leads. A step waits for that.
         let one_master = match facts.endpoint.as_ref().filter(|_| !facts.keeps_name) {
             Some(endpoint) => try_endpoint(spec, endpoint)?,

@@ -216,7 +216,7 @@ fn compare_cas(request: &ApplyRequest, members: &[MemberSpec]) -> Result<NodeChe
 }
 
 /// Asks etcd for its members. Without a CA for that, it looks for their processes instead.
-async fn observe_members(request: &ApplyRequest) -> Result<Inventory, ObserveError> {
+pub(super) async fn observe_members(request: &ApplyRequest) -> Result<Inventory, ObserveError> {
     let spec = &request.spec;
     let mut inventory = request.empty_inventory();
     match cluster_access(request.access.clone(), Some(spec)) {

@@ -95,11 +95,13 @@ pub fn ensure_all_reached(unreachable: &[MemberSpec]) -> Result<(), Refusal> {
     (names.is_empty()).ok_or_else(|| Refusal::new(RefusalId::HostUnreachable, what, fix))
 }
 
-/// Refuses a cluster that would not work without etcdha. `older_pods` have only a replaced CA.
+/// Refuses a cluster that would not work without etcdha. `spec` still has the front end, and
+/// `older_pods` have only a replaced CA.
 ///
 /// # Errors
 /// A rotation is unfinished, or a node would lose the API.
 pub fn check(
+    spec: &ClusterSpec,
     facts: &HandBackFacts,
     rotation: &Inventory,
     older_pods: &[String],
@@ -115,7 +117,14 @@ pub fn check(
         let what = "the cluster has no Kubernetes that could use an endpoint";
         return (facts.endpoint.is_none()).ok_or_else(|| unusable(what, "name none"));
     };
-    if facts.endpoint.is_none() && facts.hosts.iter().any(|host| host.has_front_end) {
+    let has_front_end = facts.hosts.iter().any(|host| host.has_front_end);
+    if has_front_end && spec.frontend.vip.is_none() {
+        return Err(unusable(
+            "the nodes have a front end that the cluster file lacks, and it may serve the endpoint",
+            "set frontend.vip and apiserver.controlPlaneEndpoint as the nodes have them",
+        ));
+    }
+    if facts.endpoint.is_none() && has_front_end {
         let fix = "after --hand-back, name a load balancer for the apiservers, or one master's address \
                    and port";
         return Err(unusable(

@@ -45,8 +45,8 @@ pub fn ensure_all_members(
     Err(Refusal::new(RefusalId::EtcdPartlyReset, what, fix))
 }
 
-/// With an outdated file, the reset would take the quorum from members that are meant to stay. A
-/// cluster that does not answer has nothing to lose that way, but one that rejects the client runs.
+/// With an outdated file, a reset would take the quorum from members that are meant to stay, and a
+/// hand-back would leave etcdha on them. A cluster that does not answer has nothing to lose that way, but one that rejects the client runs.
 ///
 /// # Errors
 /// A member is not in the cluster file, or that can't be ruled out.
