@@ -3,7 +3,7 @@
 use etcdha_examples::fields::Kind;
 use etcdha_testbed::{BedConfig, Binaries, EtcdRelease, Host, HostConfig, capture};
 
-use crate::every_command::next_backup;
+use crate::every_command::{midway, next_backup};
 use crate::guide::words;
 use crate::kubernetes::masters::Masters;
 use crate::member_add::run::StepEvent;
@@ -245,6 +245,74 @@ fn the_scheduled_backup_of_a_waiting_rotation_rebuilds_the_cluster_with_only_its
     assert_tolerates_a_failure(hosts);
 }
 
+fn assert_trusts_one_ca(host: &Host) {
+    let script =
+        "cd /etc/etcd/pki/etcd; test ! -e ca-rotation.pem; test $(grep -c BEGIN ca.crt) = 1";
+    shell(host, script);
+}
+
+/// The member e2 has only a copy of the CA.
+fn rebuild_from_each_moment(flags: &str, moments: usize) {
+    let hosts = &empty_hosts(&NAMES);
+    etcdha(hosts, 0, APPLY);
+    hosts.record_writes();
+    let rotate = "certs rotate etcd-ca --yes";
+    let backups = midway::backups_during(hosts, "e2", 0, &format!("{rotate}{flags}"));
+    assert_eq!(backups.len(), moments);
+    for backup in backups {
+        println!("the backup after: {}", backup.step);
+        reinstall_all(hosts);
+        let restore = format!("{} --install-etcd etcd --yes", backup.restore());
+        assert_has(&etcdha(hosts, 0, &restore), "signed by the cluster's");
+        hosts.assert_works();
+        let rotation = "/etc/etcd/pki/etcd/ca-rotation.pem";
+        if hosts.host("e1").path(rotation).exists() {
+            etcdha(hosts, 0, rotate);
+        }
+        for name in NAMES {
+            assert_trusts_one_ca(hosts.host(name));
+        }
+    }
+    assert_tolerates_a_failure(hosts);
+}
+
+#[test]
+fn a_backup_from_each_moment_of_a_rotation_rebuilds_the_cluster() {
+    rebuild_from_each_moment("", 7);
+}
+
+#[test]
+fn a_backup_from_each_moment_of_the_first_of_two_runs_rebuilds_the_cluster() {
+    rebuild_from_each_moment(" --keep-old", 4);
+}
+
+#[test]
+fn a_waiting_rotation_takes_a_new_member_and_outlives_the_host_of_its_ca() {
+    let hosts = &empty_hosts(&["e1", "e2", "e3", "e4"]);
+    etcdha(hosts, 0, APPLY);
+    let issued = hosts.run_expecting(0, &words("certs gen --client billing"));
+    let mut copy = hosts.operator().command("cp");
+    let copied = copy.args(["-r", "pki/clients/billing", "old"]).status();
+    assert!(copied.unwrap().success());
+    etcdha(hosts, 5, "certs rotate etcd-ca --yes");
+
+    let [e1, e4] = ["e1", "e4"].map(|name| hosts.host(name).address());
+    let add = format!("member add e4={e4} --install-etcd etcd --yes");
+    etcdha(hosts, 0, &add);
+    let old_client = (issued.stdout.replace("pki/clients/billing", "old"))
+        .replace(&format!("//{e1}:"), &format!("//{e4}:"));
+    let health = follow(hosts, &old_client, "endpoint health");
+    assert_has(&health, &format!("//{e4}:2379 is healthy"));
+
+    hosts.host("e1").power_off().unwrap();
+    etcdha(hosts, 0, "member remove e1 --yes");
+    etcdha(hosts, 0, "certs rotate etcd-ca --yes");
+    for name in ["e2", "e3", "e4"] {
+        assert_trusts_one_ca(hosts.host(name));
+    }
+    hosts.assert_works();
+}
+
 #[test]
 fn a_plain_etcd_that_is_handed_back_runs_without_etcdha() {
     let hosts = &empty_hosts(&NAMES);
@@ -254,7 +322,31 @@ fn a_plain_etcd_that_is_handed_back_runs_without_etcdha() {
         &etcdha(hosts, 3, "node clean --hand-back e1:6443 --yes"),
         "no Kubernetes",
     );
-    etcdha(hosts, 0, "node clean --hand-back --yes");
+    let hand_back = "node clean --hand-back --yes";
+    let file = std::fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
+    let entry = regex::Regex::new(r"  - name: e3\n(    .*\n)+").unwrap();
+    edit(
+        hosts,
+        "etcdha.yaml",
+        entry.find(&file).unwrap().as_str(),
+        "",
+    );
+    assert_has(
+        &etcdha(hosts, 3, hand_back),
+        "e3 is not in the cluster file",
+    );
+    hosts.operator().write("etcdha.yaml", &file).unwrap();
+    shell(hosts.host("e3"), "systemctl stop ssh");
+    assert_has(&etcdha(hosts, 3, hand_back), "e3 can't be reached");
+    shell(hosts.host("e3"), "systemctl start ssh");
+    assert_saves_encrypted_backups(hosts);
+
+    let mut run = hosts.start(&words(hand_back));
+    run.wait_for(true, &[]);
+    let second = etcdha(hosts, 3, "member restart --yes --state-dir second");
+    assert_has(&second, "[locked]");
+    let (status, text) = run.end();
+    assert!(status.success(), "{text}");
     for name in NAMES {
         assert_has_no_etcdha(hosts.host(name));
     }

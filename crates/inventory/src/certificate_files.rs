@@ -303,11 +303,13 @@ pub struct RotationState {
     pub old_leaves: Vec<CertificateFacts>,
     /// The step that stores this state. A rotation that is under way has none.
     pub begin: Option<Step>,
+    /// The step that copies it to the hosts that get the new key, unless they all have it.
+    pub share: Option<Step>,
     /// The step that installs the new key, and notes on the keys that it replaces and on the
     /// passphrase.
     pub install: (Step, Vec<String>),
-    /// The step that removes this state.
-    pub end: Step,
+    /// The steps that remove the copies of this state, and then the state itself.
+    pub end: Vec<Step>,
     /// The clients of etcd that get no new certificates from etcdha.
     pub other_clients: Vec<String>,
     /// The files beside etcd's own that have a leaf of the old CA, and are not signed again.

@@ -11,6 +11,7 @@
 
 mod case;
 mod kubernetes;
+pub(crate) mod midway;
 pub(crate) mod next_backup;
 mod next_upgrade;
 mod open_work;

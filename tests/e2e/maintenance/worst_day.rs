@@ -98,8 +98,20 @@ fn a_rotation_finishes_without_a_member_that_has_lost_its_data() {
 }
 
 #[test]
-fn a_rotation_starts_over_if_its_new_key_is_lost() {
-    lose_during_rotation("e1", power_off, &[5, 0]);
+fn a_rotation_finishes_without_the_host_of_its_ca() {
+    lose_during_rotation("e1", power_off, &[0]);
+}
+
+#[test]
+fn a_rotation_starts_over_if_its_file_is_lost() {
+    let lose = |cluster: &Installed, name: &str| {
+        for other in ["e2", "e3"] {
+            let host = cluster.hosts.host(other);
+            shell(host, &format!("rm {PKI}/ca-rotation.pem"));
+        }
+        power_off(cluster, name);
+    };
+    lose_during_rotation("e1", lose, &[5, 0]);
 }
 
 #[test]
@@ -205,9 +217,22 @@ fn a_host_that_was_off_during_its_removal_and_a_rotation_comes_back() {
     etcdha(hosts, 0, "certs rotate etcd-ca --allow-quorum-risk --yes");
     e3.power_on().unwrap();
     etcdha(hosts, 0, "node clean e3 --yes");
-    assert_has(&etcdha(hosts, 3, "member add e3 --yes"), "move it away");
-    shell(e3, &format!("mv {PKI}/ca.crt /root"));
-    etcdha(hosts, 0, "member add e3 --replace-certificates --yes");
+    etcdha(hosts, 0, "member add e3 --yes");
+    assert_rotated(&cluster, &old);
+}
+
+#[test]
+fn a_host_that_was_removed_before_a_renewal_or_a_rotation_comes_back() {
+    let cluster = discovered(Layout::Etcdadm);
+    let hosts = &cluster.hosts;
+    let old = read(hosts.host("e2"), "ca.crt").remove(0);
+    copy_client(hosts.host("e2"));
+    for change in ["renew-ca --validity 30y", "rotate etcd-ca"] {
+        etcdha(hosts, 0, "member remove e3 --allow-quorum-risk --yes");
+        let change = format!("certs {change} --allow-quorum-risk --yes");
+        etcdha(hosts, 0, &change);
+        assert_has(&etcdha(hosts, 0, "member add e3 --yes"), "the outdated");
+    }
     assert_rotated(&cluster, &old);
 }
 

@@ -36,6 +36,13 @@ impl Operation for StoreCa {
                 make_parents(&[&file])?;
                 files::write_new(&file, &text()?.0, KEY_MODE)?;
             }
+            StorePart::Share { copies } => {
+                for (node, path) in copies {
+                    let copy = context.path(node, path)?;
+                    make_parents(&[&copy])?;
+                    replace_by(&copy, |new| transfer::copy(&file, new, KEY_MODE))?;
+                }
+            }
             StorePart::Install {
                 cert,
                 key,
@@ -54,22 +61,28 @@ impl Operation for StoreCa {
                 for (node, path) in copies {
                     let copy = context.path(node, path)?;
                     new.keep_old_key(&copy)?;
-                    // The key travels encrypted, and only to a path that does not exist.
-                    let temporary = context.path(node, &path.with_extension("etcdha-new"))?;
-                    files::remove(&temporary)?;
-                    transfer::send(
-                        &file,
-                        new.pem_for(node, path)?.as_bytes(),
-                        &temporary,
-                        KEY_MODE,
-                    )?;
-                    files::rename(&temporary, &copy)?;
+                    let pem = new.pem_for(node, path)?;
+                    replace_by(&copy, |to| {
+                        transfer::send(&file, pem.as_bytes(), to, KEY_MODE)
+                    })?;
                 }
             }
             StorePart::End => files::remove(&file)?,
         }
         Ok(Outcome::Plain)
     }
+}
+
+/// Replaces a file by the one that `deliver` writes. A key travels only to a path that does not exist.
+fn replace_by(
+    path: &HostPath,
+    deliver: impl FnOnce(&HostPath) -> Result<(), FileError>,
+) -> Result<(), FileError> {
+    let name = Path::new(path.file_name().unwrap_or_default());
+    let temporary = path.with_file_name(name.with_extension("etcdha-new"));
+    files::remove(&temporary)?;
+    deliver(&temporary)?;
+    files::rename(&temporary, path)
 }
 
 /// The key in the file of the rotation.

@@ -48,35 +48,10 @@ impl fmt::Debug for OpenedFiles {
 
 impl OpenedFiles {
     pub fn new(saved: SavedFiles, contents: Contents) -> Self {
-        let mut opened = Self {
+        Self {
             saved,
             records: vec![None],
             contents,
-        };
-        opened.install_rotated_key();
-        opened
-    }
-
-    /// A rotation replaces the certificate of etcd's CA before its restarts, and the key after them. This
-    /// gives a backup from that time the key that belongs to its certificate.
-    fn install_rotated_key(&mut self) {
-        let rotation = self.etcd_ca_rotation().map(file_text).map(Zeroizing::new);
-        let key = rotation
-            .as_ref()
-            .and_then(|it| it.get(it.rfind("-----BEGIN")?..));
-        let Some(key) = key.map(str::as_bytes) else {
-            return;
-        };
-        for (&origin, host) in &self.saved.hosts {
-            if let Some([certificate, path]) = &host.etcd_ca
-                && let Some(certificate) = self.read(origin, certificate)
-                && matches!(Fit::of(certificate, key), Fit::Belongs)
-                && let Some(saved) = self.read(origin, path)
-                && Fit::of(certificate, saved).is_unusable()
-            {
-                let place = (origin, path.clone());
-                self.contents.insert(place, Zeroizing::new(key.to_vec()));
-            }
         }
     }
 
@@ -203,35 +178,7 @@ fn is_damaged_version(earlier: &[u8], later: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_model::KeyAlgorithm;
-    use etcdha_pki::{PrivateKey, pem_encode};
-
     use super::*;
-
-    #[test]
-    fn in_the_middle_of_a_rotation_the_key_is_that_of_the_trusted_ca() {
-        let [old, new] = [(); 2].map(|()| PrivateKey::generate(KeyAlgorithm::default()).unwrap());
-        let public = |key: &PrivateKey| pem_encode("PUBLIC KEY", key.public_key_der()).to_string();
-        let rotation = public(&new) + &public(&old) + &new.to_pem();
-        for trusted in [&old, &new] {
-            let host = SavedHost {
-                etcd_ca: Some(["/ca.crt", "/ca.key"].map(PathBuf::from)),
-                ..SavedHost::default()
-            };
-            let mut saved = SavedFiles::default();
-            saved.hosts.insert(Origin::Etcd, host);
-            let files = [
-                ("/ca.crt", public(trusted)),
-                ("/ca.key", old.to_pem().to_string()),
-                ("/ca-rotation.pem", rotation.clone()),
-            ];
-            let files =
-                files.map(|(path, it)| ((Origin::Etcd, path.into()), it.into_bytes().into()));
-            let opened = OpenedFiles::new(saved, files.into());
-            let key = opened.read(Origin::Etcd, "/ca.key");
-            assert!(key == Some(trusted.to_pem().as_bytes()));
-        }
-    }
 
     #[test]
     fn a_truncated_file_is_damaged_and_an_edited_one_is_not() {

@@ -97,6 +97,7 @@ fn store_ca(inventory: &mut Inventory, facts: &mut RotationFacts, store: &StoreC
             state.begin = None;
             inventory.rotation = Fact::Known(store.path.display().to_string());
         }
+        StorePart::Share { .. } => state.share = None,
         StorePart::Install { .. } => {
             let authorities = &mut facts.certificates.authorities;
             authorities.retain(|authority| !authority.is_subject_of(&state.old));

@@ -1,4 +1,4 @@
-//! Writes the file that holds the next CA during a rotation, installs its key, or removes it.
+//! Writes or copies the file that holds the next CA during a rotation, installs its key, or removes it.
 //!
 //! Invariant: a key is replaced only when an identical copy lies beside it. The old CA may have
 //! issued certificates for more than etcd.
@@ -35,6 +35,11 @@ pub struct StoreCa {
 pub enum StorePart {
     /// Writes the file.
     Begin,
+    /// Copies the file to the other hosts that get the new key.
+    Share {
+        /// The nodes and paths of the copies.
+        copies: Vec<(String, PathBuf)>,
+    },
     /// Replaces the old key with the file's, and keeps the old key and certificate beside them.
     Install {
         /// The CA's certificate on the step's node, which is written if it is missing.
@@ -60,6 +65,10 @@ impl fmt::Display for StoreCa {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.part {
             StorePart::Begin => write!(f, "store the new CA in {}", file_name(&self.path)),
+            StorePart::Share { copies } => {
+                let hosts = counted(copies.len(), "more host");
+                write!(f, "copy {} to {hosts}", file_name(&self.path))
+            }
             StorePart::Install { key, copies, .. } => {
                 write!(f, "put the new CA's key at {}", key.display())?;
                 if !copies.is_empty() {

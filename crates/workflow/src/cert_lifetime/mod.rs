@@ -148,13 +148,19 @@ fn prepare_etcd_rotation(
     access: &ClusterAccess,
     certificates: &mut CertificateUse,
 ) -> Result<RotationState, ObserveError> {
-    let KeySteps { begin, install } = rotation.key_steps(spec, found)?;
+    let KeySteps {
+        begin,
+        share,
+        install,
+        end,
+    } = rotation.key_steps(spec, found)?;
     leaf_keys::add(spec, certificates, &rotation.old)?;
     let identity = access.tls.as_ref().and_then(|tls| tls.identity.as_ref());
     Ok(RotationState {
         begin,
+        share,
         install,
-        end: rotation.end(),
+        end,
         other_clients: rotation::other_clients(spec, found)?,
         left_behind: rotation::left_behind(spec, found, &rotation.old)?,
         own_certificate: identity.and_then(|(file, _)| first_certificate(file).ok()),

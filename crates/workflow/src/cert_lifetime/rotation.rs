@@ -1,6 +1,8 @@
 //! The state of a rotation: one file beside the CA's key, from its first step to its last.
 //!
 //! It holds the new key, the new CA, the old CA, and the old leaves. The key is encrypted there if it will be so anywhere.
+//! Each host that gets the new key has a copy, so that the rotation goes on from any of them, and from
+//! any of their backups.
 //!
 //! Separate CAs for clients and peers are rotated one at a time, and the old CA in the file says
 //! which. The file is looked for on every member that answers, because operators may name different
@@ -15,7 +17,7 @@ use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::node::check::clients;
-use etcdha_host::{HostPath, stat};
+use etcdha_host::{HostPath, program, stat};
 use etcdha_inventory::backup_files::CA_ROTATION_FILE;
 use etcdha_inventory::certificate_files::{APISERVER, CertificateUse, ETCD};
 use etcdha_model::{CaFiles, MemberSpec, PkiLayout, RefusalId, SecretBytes, Topology};
@@ -26,13 +28,13 @@ use etcdha_pki::{
 use etcdha_planner::commands::cert_lifetime::draft::cannot_sign;
 use etcdha_planner::commands::cert_lifetime::rotated_ca::{self, unusable};
 use etcdha_steps::certificate_file::{chains, pem};
-use etcdha_steps::{Action, Step, StoreCa, StorePart, Transient};
+use etcdha_steps::{Action, DeleteSecrets, Step, StoreCa, StorePart, Transient};
 use zeroize::Zeroizing;
 
 use super::protection::{Protection, is_protected};
 use crate::certs::inventory::locate;
 use crate::certs::issuing::{load_authority, load_templates};
-use crate::certs::rotation_file::rotation_place;
+use crate::certs::rotation_file::{rotation_place, usual_rotation_file};
 use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -61,8 +63,12 @@ struct Places {
 pub(super) struct KeySteps {
     /// Writes the rotation's file, unless that exists.
     pub(super) begin: Option<Step>,
+    /// Copies it to the hosts that lack it.
+    pub(super) share: Option<Step>,
     /// Installs the key, with the notes on that.
     pub(super) install: (Step, Vec<String>),
+    /// They remove the copies, and then the file.
+    pub(super) end: Vec<Step>,
 }
 
 impl<'a> Rotation<'a> {
@@ -167,10 +173,45 @@ impl<'a> Rotation<'a> {
             self.places(spec)?
         };
         let protection = self.protection(spec, &places)?;
+        let (share, end) = self.copy_steps(spec, &places)?;
         Ok(KeySteps {
             begin: self.is_new.then(|| self.begin(&protection)).transpose()?,
+            share,
             install: self.install(places, &protection)?,
+            end,
         })
+    }
+
+    /// Returns the step that copies the rotation's file, and those that remove it everywhere.
+    fn copy_steps(
+        &self,
+        spec: &Cluster,
+        places: &Places,
+    ) -> Result<(Option<Step>, Vec<Step>), FileError> {
+        let own = self.files.key.with_file_name(CA_ROTATION_FILE);
+        let digest = program::digest(self.holder.path(&own))?;
+        let path = usual_rotation_file(spec);
+        let (mut copies, mut end) = (Vec::new(), Vec::new());
+        for node in spec.nodes(spec.all_but_workers()) {
+            if node.host == self.holder.host && path == own {
+                continue;
+            }
+            let found = program::digest(node.path(&path))?;
+            let gets_key = places.copies.iter().any(|(it, _)| it.name == node.name);
+            if gets_key && (self.is_new || found != digest) {
+                copies.push((node.name.to_string(), path.clone()));
+            }
+            if gets_key || found.is_some() {
+                let delete = DeleteSecrets {
+                    what: format!("its copy of {CA_ROTATION_FILE}"),
+                    paths: vec![path.clone()],
+                };
+                end.push(Step::new(&node.name, Action::DeleteSecrets(delete)));
+            }
+        }
+        end.push(self.step(StorePart::End, ""));
+        let share = (!copies.is_empty()).then(|| self.step(StorePart::Share { copies }, ""));
+        Ok((share, end))
     }
 
     fn protection(&self, spec: &Cluster, places: &Places) -> Result<Protection, ObserveError> {
@@ -345,10 +386,6 @@ impl<'a> Rotation<'a> {
             }
         }
         Ok(None)
-    }
-
-    pub(super) fn end(&self) -> Step {
-        self.step(StorePart::End, "")
     }
 }
 

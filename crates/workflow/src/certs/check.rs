@@ -9,6 +9,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{link_resolver, resolve_user_path};
 use etcdha_host::walk::{WalkedFile, read_one, walk};
 use etcdha_host::{HostPath, parallel_map, stat};
+use etcdha_inventory::backup_files::CA_ROTATION_FILE;
 use etcdha_model::request::CertificateRequest;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PkiLayout, Role, Topology};
 use etcdha_pki::check::{
@@ -178,12 +179,10 @@ pub fn check_cluster(
         None if !is_reachable(cluster, &ca) => None,
         None => (if_readable(stat::is_file(&ca_file))? == Some(true)).then_some(ca_file),
     })?;
-    let rotation = if_readable(rotation_file(cluster))?
-        .flatten()
-        .map(|it| it.shown());
-    // The old leaves in that file have the keys of the new ones.
-    for (_, tree) in &mut trees {
-        tree.files.retain(|it| Some(&it.path) != rotation.as_ref());
+    let rotation = if_readable(rotation_file(cluster))?.flatten();
+    // That file and its copies have the old leaves, which are no longer in use.
+    for (_, tree) in trees.iter_mut().filter(|_| rotation.is_some()) {
+        tree.files.retain(|it| !it.path.ends_with(CA_ROTATION_FILE));
     }
     let summaries = trees
         .iter()

@@ -67,10 +67,10 @@ pub(crate) fn use_renewed_cas(
     Ok(())
 }
 
-/// Tells an intermediate CA of the issuers above it that the members present. Its own file often
-/// lacks them.
+/// Tells a CA of the issuers above it that the members present. The file of an intermediate CA often
+/// lacks them. A root has one during its rotation, for the clients that still have only the old CA.
 pub(crate) fn add_presented_issuers(spec: &Cluster, authority: &mut CertificateAuthority) {
-    if authority.intermediates().is_empty() {
+    if authority.intermediates().is_empty() && !matches!(rotation_file(spec), Ok(Some(_))) {
         return;
     }
     for node in identity::reachable(spec, spec.etcd_members()) {
@@ -78,6 +78,7 @@ pub(crate) fn add_presented_issuers(spec: &Cluster, authority: &mut CertificateA
         if let Some(member) = spec.member(&node.name)
             && let Ok(presented) = presented_intermediates(spec, member)
         {
+            authority.add_cross(&presented);
             authority.add_issuers(&presented);
         }
     }

@@ -10,6 +10,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat;
+use etcdha_inventory::backup_files::CA_ROTATION_FILE;
 use etcdha_inventory::node_setup::BackupJobs;
 use etcdha_inventory::wiping::HostToWipe;
 use etcdha_model::MemberSpec;
@@ -93,11 +94,11 @@ fn add_ca_key(
     let Some(own) = digest(node.path(&path))? else {
         return Ok(());
     };
-    for retired in retired_keys(node, &path)? {
-        if has_copy(node, &retired, staying)? {
-            host.secrets.push(retired);
+    for other in keys_of_rotations(node, &path)? {
+        if has_copy(node, &other, staying)? {
+            host.secrets.push(other);
         } else {
-            host.kept_keys.push(retired);
+            host.kept_keys.push(other);
         }
     }
     let is_signing_key = || digest(spec.hosts.resolve(&signing)).is_ok_and(|it| it == Some(own));
@@ -109,12 +110,12 @@ fn add_ca_key(
     Ok(())
 }
 
-/// Lists the keys that rotations have left beside the one at `path`.
-fn retired_keys(node: &Node, path: &Path) -> Result<Vec<PathBuf>, FileError> {
+/// Lists the old and new keys that rotations have put beside the one at `path`.
+fn keys_of_rotations(node: &Node, path: &Path) -> Result<Vec<PathBuf>, FileError> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let prefix = format!("{name}{}", StoreCa::KEPT_MARKER);
     let mut names = files::list(node.path(path.with_file_name("")))?;
-    names.retain(|it| it.starts_with(&prefix));
+    names.retain(|it| it.starts_with(&prefix) || it == CA_ROTATION_FILE);
     Ok(names.iter().map(|it| path.with_file_name(it)).collect())
 }
 

@@ -87,6 +87,7 @@ impl ActiveRun<'_> {
         events: &dyn Events,
     ) -> Result<Vec<Outcome>, RunError> {
         context.backup_dir = self.run.backups();
+        self.run.remember_new_cas(&phase);
         let is_change = !phase.is_empty();
         if is_change {
             events.phase_started(phase.phase_title(), &phase.steps);

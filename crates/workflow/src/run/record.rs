@@ -15,6 +15,7 @@ use jiff::Timestamp;
 
 use super::Run;
 use crate::hosts::applied;
+use crate::snapshot::known_keys::KeyMemory;
 use crate::snapshot::schedule::installed_recipients;
 use crate::{Cluster, Refusal};
 
@@ -77,6 +78,20 @@ impl Run {
         let file = &locked(&self.pending).file;
         file.as_ref()
             .is_some_and(|(path, _)| edit_of(path, plan).is_some())
+    }
+
+    /// Lets this machine remember the CAs that a phase installs. If that fails, a backup from the middle
+    /// of it only needs the operator's consent, so the phase goes on.
+    pub(super) fn remember_new_cas(&self, phase: &Plan) {
+        let file = locked(&self.pending).file.clone();
+        if let Some((spec, (path, _))) = self.declared.get().zip(file)
+            && let Err(error) = KeyMemory::of(&path, &self.state).expect(spec, phase)
+        {
+            tracing::warn!(
+                "the new CA is not recorded for a rebuild: {error}: {}",
+                error.source
+            );
+        }
     }
 
     /// Returns the sections of the cluster file that this run puts into effect.

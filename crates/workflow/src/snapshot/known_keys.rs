@@ -14,9 +14,11 @@ use etcdha_host::node::Node;
 use etcdha_host::{HostPath, parallel_map};
 use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, KnownKeys, key_id};
 use etcdha_manifest::snapshot_job::STATUS_DIR;
+use etcdha_model::request::Key;
 use etcdha_model::{MemberSpec, PkiSpec};
 use etcdha_pki::inspect;
 use etcdha_planner::member_files::ca_in;
+use etcdha_steps::{Action, Plan, RecordPart, RecordRotation, StorePart};
 
 use crate::Cluster;
 use crate::hosts::ca_location::ca_files;
@@ -59,9 +61,30 @@ impl KeyMemory {
     /// # Errors
     /// The file can't be read or written.
     pub fn update(&self, spec: &Cluster) -> Result<(), FileError> {
+        self.update_with(spec, Keys::new())
+    }
+
+    /// Records the keys of the CAs that a plan is about to install. Backups are signed with them from
+    /// then on, and the hosts may be lost before the command ends.
+    ///
+    /// # Errors
+    /// The file can't be read or written.
+    pub(crate) fn expect(&self, spec: &Cluster, plan: &Plan) -> Result<(), FileError> {
+        let coming = plan.steps.iter().filter_map(|step| new_ca(&step.action));
+        let coming = Keys::from_iter(coming.map(|(signer, pem)| (signer.to_owned(), keys_in(pem))));
+        if coming.is_empty() {
+            return Ok(());
+        }
+        self.update_with(spec, coming)
+    }
+
+    fn update_with(&self, spec: &Cluster, coming: Keys) -> Result<(), FileError> {
         let before = self.read()?;
-        let mut known = before.clone();
-        known.replace(keys_of(spec, spec.all_but_workers()));
+        let (mut known, mut keys) = (before.clone(), keys_of(spec, spec.all_but_workers()));
+        for (signer, more) in coming {
+            keys.entry(signer).or_default().extend(more);
+        }
+        known.replace(keys);
         known.jobs_sign = do_jobs_sign(spec).unwrap_or(before.jobs_sign);
         if known == before {
             return Ok(());
@@ -73,6 +96,23 @@ impl KeyMemory {
 
     fn error(&self, action: &'static str, error: serde_json::Error) -> FileError {
         HostPath::from(&self.0).error(action, io::Error::other(error))
+    }
+}
+
+/// Returns the purpose and the certificate of the CA that a step brings.
+fn new_ca(action: &Action) -> Option<(&'static str, &[u8])> {
+    match action {
+        Action::StoreCa(store) if matches!(store.part, StorePart::Install { .. }) => {
+            Some((SavedFiles::ETCD_SIGNER, &store.text.get()?.0))
+        }
+        Action::RecordRotation(RecordRotation {
+            part: RecordPart::Begin { record, .. },
+            ..
+        }) => {
+            let ca = record.get()?.authorities.get(&Key::Ca)?;
+            Some((KUBERNETES_SIGNER, ca.new.as_bytes()))
+        }
+        _ => None,
     }
 }
 

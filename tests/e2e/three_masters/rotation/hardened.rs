@@ -9,7 +9,7 @@ use std::fs;
 use etcdha_testbed::{capture, wait};
 
 use super::{PKI, kubectl, wait_for_account};
-use crate::every_command::next_backup;
+use crate::every_command::{midway, next_backup};
 use crate::guide::words;
 use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
@@ -251,15 +251,28 @@ fn it_is_refused_or_finishes_and_then_kubeadm_undoes_nothing() {
     masters.assert_works();
 }
 
-#[test]
-fn the_scheduled_backup_of_a_waiting_rotation_rebuilds_the_master() {
-    let masters = &bare(&NODES);
+fn declare_encrypted_backups(masters: &Masters, names: &[&str]) {
     let key = json(&etcdha(masters, 0, "snapshot keygen backup.key -o json"));
     let settings = format!(
         "apiserver: {{encryptSecrets: true}}\nbackup: {{location: /var/backups/etcd, recipients: [{}]}}\n",
         key["recipient"]
     );
-    declare(masters, &NODES, &settings);
+    declare(masters, names, &settings);
+}
+
+fn reinstall_all(masters: &Masters, names: &[&str]) {
+    for host in names.iter().map(|name| masters.host(name)) {
+        host.power_off().unwrap();
+        reinstall(host);
+        let has_sshd = || host.check(&words("systemctl is-active ssh"));
+        wait::until("sshd", READY, has_sshd).unwrap();
+    }
+}
+
+#[test]
+fn the_scheduled_backup_of_a_waiting_rotation_rebuilds_the_master() {
+    let masters = &bare(&NODES);
+    declare_encrypted_backups(masters, &NODES);
     etcdha(masters, 0, "apply --yes");
     kubectl(masters, "create secret generic early");
     etcdha(
@@ -270,13 +283,8 @@ fn the_scheduled_backup_of_a_waiting_rotation_rebuilds_the_master() {
     let m1 = masters.host("m1");
     assert!(next_backup::save(m1).unwrap());
 
-    m1.power_off().unwrap();
     fs::remove_dir_all(masters.file(".local/state/etcdha")).unwrap();
-    reinstall(m1);
-    wait::until("m1's sshd", READY, || {
-        m1.check(&words("systemctl is-active ssh"))
-    })
-    .unwrap();
+    reinstall_all(masters, &["m1"]);
     println!(
         "{}",
         etcdha(
@@ -288,4 +296,29 @@ fn the_scheduled_backup_of_a_waiting_rotation_rebuilds_the_master() {
     kubectl(masters, "get secret early");
     etcdha(masters, 0, "certs rotate --yes --allow-quorum-risk");
     is_complete(masters, &NODES);
+}
+
+#[test]
+fn a_backup_from_each_moment_of_a_rotation_can_rebuild_three_masters() {
+    let names = ["m1", "m2", "m3"];
+    let masters = &bare(&names);
+    declare_encrypted_backups(masters, &names);
+    etcdha(masters, 0, "apply --yes");
+    kubectl(masters, "create secret generic early");
+    let rotate = "certs rotate --all --yes";
+    let backups = midway::backups_during(masters, "m2", 0, rotate);
+    reinstall_all(masters, &names);
+    for backup in &backups {
+        println!("the backup after: {}", backup.step);
+        let plan = etcdha(masters, 0, &format!("{} --dry-run", backup.restore()));
+        assert_has(&plan, "signed by the cluster's");
+    }
+    // The file of etcd's CA then begins with a certificate whose key is not yet beside it.
+    let mut rebuilding = backups.iter().filter(|it| it.step.contains("trust both"));
+    let restore = rebuilding.next().unwrap().restore() + " --yes";
+    etcdha(masters, 0, &restore);
+    kubectl(masters, "get secret early");
+    etcdha(masters, 0, "certs rotate --yes");
+    is_complete(masters, &names);
+    masters.assert_works();
 }

@@ -8,6 +8,9 @@
 //! `--keep-old`: only a person can give them their new files. `--allow-other-clients` accepts that they
 //! are locked out until then.
 //!
+//! Invariant: a host's CA file always has the certificate for the CA's key beside it, so that a backup
+//! from any moment is signed, and can issue certificates.
+//!
 //! The probes, and etcdha's own connections, use certificates from the new CA for the old keys. Those are
 //! never stored.
 
@@ -159,9 +162,12 @@ pub(super) fn add_steps<'a>(
         successors: Successors::default(),
         cross: None,
     };
+    // An earlier rotation has lost its file. Until they restart, members may not trust even the old CA.
+    let is_old_untrusted =
+        (observed.stored.certificates()).any(|held| is_cross_of(held, &rotation.old));
     let old_key = observed
         .authority(&rotation.old)
-        .filter(|authority| authority.path_len() != Some(0));
+        .filter(|authority| authority.path_len() != Some(0) && !is_old_untrusted);
     // A leaf without a key is of no use to anybody, and stays.
     let has_old_leaves = observed.stored.files.iter().any(|file| {
         let has_key = observed
@@ -182,9 +188,10 @@ pub(super) fn add_steps<'a>(
     let is_last = !options.keep_old && (planner.cross.is_some() || !has_old_leaves);
     let spares_clients = options.keep_old && (planner.cross.is_some() || !has_old_leaves);
     let is_for_peers = planner.check_scope(options, spares_clients, has_old_leaves)?;
-    planner.draft.plan.steps.extend(rotation.begin.clone());
-    // The key is installed after the restarts. Without a receipt, nothing shows which of them are
-    // done.
+    let stores = rotation.begin.iter().chain(&rotation.share);
+    planner.draft.plan.steps.extend(stores.cloned());
+    // The first of two runs installs the key after its restarts. Without a receipt, nothing else shows
+    // which restarts are done.
     let is_installed = observed.authority(&rotation.new).is_some();
     if !trusts_receipt && (is_last || !is_installed) {
         planner.draft.due.extend(
@@ -196,7 +203,7 @@ pub(super) fn add_steps<'a>(
         );
     }
     if is_last {
-        planner.replace_old()?;
+        planner.replace_old(is_installed)?;
     } else if has_old_leaves || !is_installed || is_continued {
         planner.add_new()?;
     }
@@ -261,10 +268,7 @@ impl Planner<'_, '_> {
     }
 
     fn add_new(&mut self) -> Result<(), Stop> {
-        self.trust(
-            "trust both CAs",
-            &[self.rotation.new.clone(), self.rotation.old.clone()],
-        )?;
+        self.trust_both()?;
         self.draft.restart_servers()?;
         // The cross certificate would hide a member that lacks the new CA. The leaves get it for
         // clients that have only the old one.
@@ -272,33 +276,41 @@ impl Planner<'_, '_> {
         self.gate("the new CA is accepted", false)?;
         self.cross = cross;
         self.reissue()?;
+        self.verify_served();
         self.install();
         self.draft
             .note("The old CA stays trusted until a second round of restarts.");
         Ok(())
     }
 
-    fn replace_old(&mut self) -> Result<(), Stop> {
+    fn replace_old(&mut self, is_installed: bool) -> Result<(), Stop> {
         let new = &self.rotation.new;
         self.gate("the new leaves are accepted", false)?;
         self.reissue()?;
+        if !is_installed {
+            self.trust_both()?;
+        }
+        self.install();
         self.trust("trust only the new CA", std::slice::from_ref(new))?;
         self.draft.restart_servers()?;
         self.gate("only the new CA is accepted", true)?;
         self.draft.edit("drop the cross certificate", |_, chain| {
-            chain.retain(|held| held.self_signed || !held.public_key.same_key(&new.public_key));
+            chain.retain(|held| !is_cross_of(held, new));
             Ok(())
         })?;
-        self.install();
-        self.draft.plan.steps.push(self.rotation.end.clone());
+        self.verify_served();
+        self.draft.plan.steps.extend(self.rotation.end.clone());
         Ok(())
     }
 
-    fn install(&mut self) {
+    fn verify_served(&mut self) {
         let programs = &self.draft.observed.programs;
         self.draft.verify_served(|node, program| {
             program == ETCD && programs.contains_key(&(node.clone(), program))
         });
+    }
+
+    fn install(&mut self) {
         let (step, notes) = self.rotation.install.clone();
         self.draft.plan.steps.push(step);
         for note in notes {
@@ -355,6 +367,11 @@ impl Planner<'_, '_> {
         authority
             .map(|old| Successors::default().sign(leaf, old, same_lifetime(leaf, old, now)))
             .transpose()
+    }
+
+    fn trust_both(&mut self) -> Result<(), Refusal> {
+        let RotationState { new, old, .. } = self.rotation;
+        self.trust("trust both CAs", &[new.clone(), old.clone()])
     }
 
     /// Other CAs in a bundle stay.
@@ -450,6 +467,11 @@ impl Planner<'_, '_> {
         old.map(|old| self.successor(std::slice::from_ref(old)))
             .transpose()
     }
+}
+
+/// Returns true if a certificate is the root `ca` as another CA has signed it.
+fn is_cross_of(certificate: &CertificateFacts, ca: &CertificateFacts) -> bool {
+    !certificate.self_signed && certificate.public_key.same_key(&ca.public_key)
 }
 
 /// Returns the note on the clients that get no new certificates from etcdha.

@@ -94,7 +94,9 @@ pub(crate) fn facts(
             .map(|host| url(host, 2380).parse().unwrap())
             .collect(),
     };
-    let text = readdress(MANIFEST, &to).unwrap();
+    // That is the release of the other members.
+    let manifest = MANIFEST.replace("etcd:3.4.13-0", "etcd:3.5.16-0");
+    let text = readdress(&manifest, &to).unwrap();
     let restart = moved_pod(request, request.spec.member(&request.name).unwrap(), &text);
     Facts {
         view,

@@ -7,6 +7,7 @@ use etcdha_inventory::{Fact, Runs};
 use etcdha_model::{EtcdSpec, MemberId, MemberSpec, Refusal, RefusalId, Topology};
 use etcdha_steps::{Action, JoinPart, Plan, Step};
 
+use super::finished::assert_finished;
 use super::membership::commands::plan_request;
 use crate::commands::apply::ApplyFacts;
 use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_announcement, upgrade_to};
@@ -188,6 +189,7 @@ fn after_a_kill_at_any_step_the_next_run_finishes_and_the_last_has_nothing_to_do
             );
             assert!(facts.nodes.iter().all(|node| node.drained.is_empty()));
             assert_eq!(end.inventory.etcd.known().unwrap().voters().count(), 3);
+            assert_finished(&start.inventory, &Plan::default(), &end.inventory);
             assert!(
                 Run::new(next.observed, next.joining, 0).finishes(),
                 "after {steps} steps"

@@ -45,9 +45,5 @@ pub(super) fn assert_finished(start: &Inventory, plan: &Plan, end: &Inventory) {
     if end.etcd.known().unwrap().voters().count() < 3 || postponed_restart(plan).is_some() {
         new.remove(&format!("{:?}", FindingId::CouldBootstrap));
     }
-    // The manifest that these tests move is not the cluster's own, and has another release.
-    if plan.command == "member update" {
-        new.remove(&format!("{:?}", FindingId::ReleasesDiffer));
-    }
     assert!(new.is_empty(), "{} leaves {new:?}", plan.headline);
 }

@@ -19,6 +19,7 @@ use super::super::continuing;
 use super::clusters::{WithCertificates, plan};
 use super::{Cluster, is_trusted, masters};
 use crate::request::{CertificateRequest, Key, KeyChoice, KeysRequest, RotateOptions};
+use crate::simulator::tests::finished::assert_finished;
 use crate::{Options, Request};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -300,13 +301,9 @@ fn prepared(keys: &[Key]) -> Model {
 /// Kills the run after each step. Another operator has no receipt of it, and plans from the hosts alone.
 fn interrupt_everywhere(has_receipt: bool) {
     let mut running = prepared(&Key::ALL);
+    let start = running.inventory().clone();
     let first = running.plan(&Options::default(), false);
-    let with_receipt = continuing(
-        &request(false),
-        &Options::default(),
-        &first,
-        running.inventory(),
-    );
+    let with_receipt = continuing(&request(false), &Options::default(), &first, &start);
     let options = if has_receipt {
         with_receipt
     } else {
@@ -321,6 +318,8 @@ fn interrupt_everywhere(has_receipt: bool) {
         }
         killed.check_end(&Key::ALL);
     }
+    running.etcd.simulator.settle();
+    assert_finished(&start, &first, running.inventory());
 }
 
 #[test]

@@ -16,7 +16,7 @@ use etcdha_pki::inspect::CertificateFacts;
 use etcdha_steps::{Action, Plan, Step};
 
 use self::clusters::{Pki, WithCertificates, plan, prepare_rotation};
-use super::{continuing, rules};
+use super::{continuing, finished, rules};
 use crate::request::{CertificateRequest, Existing, IssueRequest, RotateOptions};
 use crate::{Options, Request};
 
@@ -95,6 +95,30 @@ impl Cluster {
                 );
             }
         }
+        self.check_next_backup(step);
+    }
+
+    /// Any host's backup must be able to issue certificates, and to go on with a rotation.
+    fn check_next_backup(&self, step: &Step) {
+        let facts = &self.simulator.facts;
+        let Some(rotation) = &facts.etcd_ca else {
+            return;
+        };
+        let cas = [&rotation.new, &rotation.old];
+        let signer = (cas.into_iter()).find(|ca| facts.certificates.authority(ca).is_some());
+        for ((node, _), bundle) in self.on_disk() {
+            let has = |ca: &CertificateFacts| bundle.iter().any(|held| held.is_same_ca(ca));
+            assert!(
+                !cas.into_iter().any(has) || signer.is_none_or(has),
+                "after {}, {node} lacks the certificate for the CA's key",
+                step.action
+            );
+            assert!(
+                !has(&rotation.new) || rotation.share.is_none(),
+                "after {}, {node} relies on a rotation whose file it lacks",
+                step.action
+            );
+        }
     }
 
     fn plan(&self, request: &Request, options: &Options) -> Plan {
@@ -160,6 +184,7 @@ fn interrupt_everywhere(
         &first,
         &running.simulator.inventory,
     );
+    let start = running.simulator.inventory.clone();
     let found = &mut running.simulator.facts.certificates;
     found.earlier_revival.clone_from(&first.steps);
     for step in &first.steps {
@@ -178,6 +203,7 @@ fn interrupt_everywhere(
             assert!(!killed.is_rotating());
             assert!(is_rotation || killed.plan(&request, &Options::default()).is_empty());
             check_end(&killed);
+            finished::assert_finished(&start, &first, &killed.simulator.inventory);
         }
     }
 }
