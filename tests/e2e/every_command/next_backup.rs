@@ -18,6 +18,8 @@ const UNIT: &str = "etcdha-snapshot.service";
 pub(crate) fn save(host: &Host) -> anyhow::Result<bool> {
     let has_job = host.is_up() && host.path("/etc/systemd/system").join(UNIT).exists();
     if has_job {
+        // systemd refuses the sixth start in ten seconds. The reset fails if the unit is not loaded.
+        let _ = host.check(&["systemctl", "reset-failed", UNIT]);
         host.check(&["systemctl", "start", UNIT])?;
     }
     Ok(has_job)

@@ -70,7 +70,10 @@ fn power_off(cluster: &Installed, name: &str) {
 }
 
 fn lose_during_rotation(lost: &str, lose: fn(&Installed, &str), exit_codes: &[i32]) {
-    let cluster = discovered(Layout::Etcdadm);
+    lose_in(&discovered(Layout::Etcdadm), lost, lose, exit_codes);
+}
+
+fn lose_in(cluster: &Installed, lost: &str, lose: fn(&Installed, &str), exit_codes: &[i32]) {
     let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
     let old = read(e2, "ca.crt").remove(0);
     copy_client(e2);
@@ -82,9 +85,9 @@ fn lose_during_rotation(lost: &str, lose: fn(&Installed, &str), exit_codes: &[i3
         "etcdha certs rotate etcd-ca",
     );
     assert!(!report.contains("its key is also"), "{report}");
-    lose(&cluster, lost);
+    lose(cluster, lost);
     rotate_without(hosts, lost, exit_codes);
-    assert_rotated(&cluster, &old);
+    assert_rotated(cluster, &old);
 }
 
 #[test]
@@ -98,20 +101,16 @@ fn a_rotation_finishes_without_a_member_that_has_lost_its_data() {
 }
 
 #[test]
-fn a_rotation_finishes_without_the_host_of_its_ca() {
-    lose_during_rotation("e1", power_off, &[0]);
+fn a_rotation_finishes_without_the_host_of_its_ca_if_another_had_the_key() {
+    let cluster = discovered(Layout::Etcdadm);
+    let (path, e2) = (format!("{PKI}/ca.key"), cluster.hosts.host("e2"));
+    fs::copy(cluster.hosts.host("e1").path(&path), e2.path(&path)).unwrap();
+    lose_in(&cluster, "e1", power_off, &[0]);
 }
 
 #[test]
-fn a_rotation_starts_over_if_its_file_is_lost() {
-    let lose = |cluster: &Installed, name: &str| {
-        for other in ["e2", "e3"] {
-            let host = cluster.hosts.host(other);
-            shell(host, &format!("rm {PKI}/ca-rotation.pem"));
-        }
-        power_off(cluster, name);
-    };
-    lose_during_rotation("e1", lose, &[5, 0]);
+fn a_rotation_starts_over_if_its_new_key_is_lost() {
+    lose_during_rotation("e1", power_off, &[5, 0]);
 }
 
 #[test]

@@ -259,7 +259,7 @@ pub(crate) fn prepare_rotation(cluster: &mut WithCertificates, for_peers: bool) 
         old_leaves,
         begin: Some(step(StorePart::Begin)),
         install: (step(install), Vec::new()),
-        share: Some(step(StorePart::Share { copies: Vec::new() })),
+        share: None,
         end: vec![step(StorePart::End)],
         other_clients: Vec::new(),
         left_behind: Vec::new(),
