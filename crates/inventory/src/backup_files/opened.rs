@@ -14,7 +14,7 @@ use etcdha_pki::RevocationList;
 use etcdha_pki::inspect::{CertificateFacts, certificates};
 use zeroize::Zeroizing;
 
-use super::pairs::Fit;
+use super::pairs::{Fit, with_signer_first};
 use crate::EtcdSetup;
 
 /// The file beside the key of etcd's CA that holds a rotation: the new CA, the old one, and last the new key.
@@ -48,10 +48,26 @@ impl fmt::Debug for OpenedFiles {
 
 impl OpenedFiles {
     pub fn new(saved: SavedFiles, contents: Contents) -> Self {
-        Self {
+        let mut opened = Self {
             saved,
             records: vec![None],
             contents,
+        };
+        opened.put_signing_ca_first();
+        opened
+    }
+
+    /// A rotation has etcd's new CA trusted before it installs its key. kubeadm looks only at the first
+    /// certificate of a file, and would reject what a rebuild issues with the old key.
+    fn put_signing_ca_first(&mut self) {
+        for (&origin, host) in &self.saved.hosts {
+            if let Some([certificates, key]) = &host.etcd_ca
+                && let Some(pair) = self.read(origin, certificates).zip(self.read(origin, key))
+                && let Some(sorted) = with_signer_first(pair.0, pair.1)
+            {
+                let place = (origin, certificates.clone());
+                self.contents.insert(place, sorted.into_bytes().into());
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use etcdha_formats::snapshot::Survival;
 use etcdha_formats::snapshot::saved_files::{Origin, SavedHost};
 use etcdha_model::RemoteKey;
 use etcdha_pki::inspect::first_certificate;
-use etcdha_pki::{KeyError, PrivateKey, pem_blocks};
+use etcdha_pki::{KeyError, PrivateKey, pem_blocks, pem_encode};
 
 use super::OpenedFiles;
 use super::signers::{TOKEN_SIGNER, saved_signers};
@@ -55,6 +55,18 @@ pub fn public_half(key: &[u8]) -> Result<Vec<u8>, KeyError> {
 /// Returns false if the key certainly can't sign for the certificates or public keys in `public`.
 pub fn is_usable_pair(public: &[u8], key: &[u8]) -> bool {
     !Fit::of(public, key).is_unusable()
+}
+
+/// Moves the certificate for this key to the front of its file. Returns `None` if nothing has to move.
+pub(super) fn with_signer_first(certificates: &[u8], key: &[u8]) -> Option<String> {
+    let blocks = pem_blocks(certificates).ok()?;
+    let mut blocks = Vec::from_iter(blocks.iter().map(|it| pem_encode(&it.label, &it.contents)));
+    let own = public_half(key).ok()?;
+    let index = blocks
+        .iter()
+        .position(|block| public_keys(block.as_bytes()).contains(&own))?;
+    blocks[..=index].rotate_right(1);
+    (index > 0).then(|| blocks.iter().map(|block| block.as_str()).collect())
 }
 
 /// A saved key, and the file with its public half.
@@ -184,9 +196,20 @@ fn public_keys(file: &[u8]) -> Vec<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use etcdha_model::KeyAlgorithm;
-    use etcdha_pki::pem_encode;
 
     use super::*;
+
+    #[test]
+    fn only_a_signer_that_is_not_first_moves() {
+        let keys = [(); 4].map(|()| PrivateKey::generate(KeyAlgorithm::default()).unwrap());
+        let public =
+            |index: usize| pem_encode("PUBLIC KEY", keys[index].public_key_der()).to_string();
+        let file = [0, 1, 2].map(public).concat();
+        let sorted =
+            |index: usize| with_signer_first(file.as_bytes(), keys[index].to_pem().as_bytes());
+        assert_eq!(sorted(2), Some([2, 0, 1].map(public).concat()));
+        assert_eq!([0, 3].map(sorted), [None, None]);
+    }
 
     #[test]
     fn a_key_must_belong_to_one_of_the_public_keys_beside_it() {
