@@ -52,7 +52,10 @@ impl SnapshotOrigin {
     /// Names the snapshot's members with their addresses, such as `m1 at https://10.0.0.1:2380`.
     pub fn describe_members(&self) -> String {
         let members = self.members.iter();
-        let members = members.map(|it| format!("{} at {}", it.name, it.peer_urls.join(",")));
+        let members = members.map(|it| match it.name.as_str() {
+            "" => format!("a member at {}", it.peer_urls.join(",")),
+            name => format!("{name} at {}", it.peer_urls.join(",")),
+        });
         Vec::from_iter(members).join(", ")
     }
 }

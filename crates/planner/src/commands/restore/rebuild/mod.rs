@@ -274,7 +274,12 @@ impl Rebuild {
             .as_ref()
             .and_then(|it| it.cluster.name.as_ref());
         let cluster = name.map_or("the cluster".to_owned(), |name| format!("cluster {name}"));
-        let members = some_of(summary.members.iter().map(String::as_str));
+        // Some releases of etcd never store the name of a member that has joined.
+        let members = if summary.members.iter().any(String::is_empty) {
+            counted(summary.members.len(), "member")
+        } else {
+            some_of(summary.members.iter().map(String::as_str))
+        };
         let moment = details.describe_moment(summary.revision);
         (self.marker.snapshot_sha256 == facts.snapshot.sha256).then(|| DataReplacement {
             source: format!("that of {cluster} on {members}, at {moment}."),
