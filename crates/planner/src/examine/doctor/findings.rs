@@ -130,7 +130,13 @@ impl Examination {
             }
             None => {}
         }
-        for name in &runs.removals.uncleaned {
+        // Receipts only say where such files may be. `node clean` writes none for a host without any.
+        let is_clean = |host: &HostFacts| {
+            let data = host.data.known();
+            host.setup.is_absent() && data.is_some_and(|it| !it.has_log && !it.has_remains)
+        };
+        let uncleaned = runs.removals.uncleaned.iter();
+        for name in uncleaned.filter(|name| !inventory.host(name).is_some_and(is_clean)) {
             let message = format!("{name} may still have the files of a removed member");
             let finding = Finding::new(FindingId::RemovedMemberFiles, message);
             self.add(finding.with_request(Request::Clean(RemoveRequest::new(name))));

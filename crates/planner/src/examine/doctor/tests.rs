@@ -308,6 +308,32 @@ fn sound_data_is_not_offered_for_replacement_once_the_cause_is_known() {
 }
 
 #[test]
+fn a_removed_host_needs_no_cleaning_once_it_is_seen_to_have_nothing() {
+    let mut inventory = healthy();
+    let mut runs = etcdha_inventory::Runs::default();
+    runs.removals.uncleaned.push(etcdha_examples::name(3));
+    inventory.runs = Fact::Known(runs);
+    for (setup, has_log, is_named) in [
+        (inventory.hosts[2].setup.clone(), false, true),
+        (Fact::Unreadable("no login".to_owned()), false, true),
+        (Fact::Absent, true, true),
+        (Fact::Absent, false, false),
+    ] {
+        inventory.hosts[2].setup = setup;
+        inventory.hosts[2].data = Fact::Known(etcdha_inventory::DataDirectory {
+            path: "/var/lib/etcd".into(),
+            log: "/var/lib/etcd/member/wal".into(),
+            has_log,
+            has_remains: false,
+            free_bytes: Fact::NotCollected,
+            removed: Vec::new(),
+        });
+        let mut ids = examine(&inventory).findings.into_iter().map(|it| it.id);
+        assert_eq!(ids.any(|id| id == FindingId::RemovedMemberFiles), is_named);
+    }
+}
+
+#[test]
 fn a_host_that_was_not_seen_is_named_and_is_not_called_bare() {
     let mut inventory = healthy();
     inventory.etcd = Fact::Unreadable("no endpoint answers".to_owned());
