@@ -189,6 +189,7 @@ impl Executor for Context {
             nodes: self.nodes.clone(),
             hosts: self.hosts.clone(),
             access: self.access.clone(),
+            store: self.store.clone(),
             backup_dir: self.backup_dir.clone(),
             snapshot: self.snapshot.clone(),
             packages: Arc::clone(&self.packages),

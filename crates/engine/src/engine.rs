@@ -243,24 +243,24 @@ async fn execute_phase(
                 running.reports().await
             }
         };
+        let (mut done, mut failed) = (Vec::new(), Vec::new());
         for (index, report) in reports {
             match report {
                 Report::Progress(progress) => events.progress(index, progress),
-                Report::Finished(result) => {
-                    if result.is_err() {
-                        stop_if_interrupted().await;
-                    }
-                    let recorded = record(journal, index, result, events);
-                    let Receipt { plan, steps, .. } = &journal.receipt;
-                    match recorded {
-                        Ok(()) => events.done(index, &plan.steps[index], &steps[index].outcome),
-                        Err(error) => {
-                            events.failed(index, &plan.steps[index], &error);
-                            failures.insert(index, error);
-                        }
-                    }
+                Report::Finished(Ok(outcome)) => {
+                    journal.receipt.steps[index].outcome = outcome;
+                    done.push(index);
                 }
+                Report::Finished(Err(error)) => failed.push((index, error)),
             }
+        }
+        failures.extend(mark_done(journal, &done, events).err());
+        for (index, error) in failed {
+            stop_if_interrupted().await;
+            journal.set_error(index, error_chain(&error));
+            journal.mark_best_effort(index, StepState::Failed);
+            events.failed(index, &journal.receipt.plan.steps[index], &error);
+            failures.insert(index, error);
         }
     }
 }
@@ -282,19 +282,25 @@ fn mark_started(
     })
 }
 
-fn record(
+/// Steps that end together share one update of the receipt. If that fails, so does the first of them.
+fn mark_done(
     journal: &mut Journal,
-    index: usize,
-    result: Result<Outcome, StepError>,
+    indices: &[usize],
     events: &dyn Events,
-) -> Result<(), StepError> {
-    journal.receipt.steps[index].outcome = result.inspect_err(|error| {
-        journal.set_error(index, error_chain(error));
-        journal.mark_best_effort(index, StepState::Failed);
-    })?;
-    journal
-        .mark(index, StepState::Done)
-        .or_else(|error| continue_without_receipt(journal, error, events))
+) -> Result<(), (usize, StepError)> {
+    let Some(&first) = indices.first() else {
+        return Ok(());
+    };
+    let marked = journal.mark_all(indices, StepState::Done);
+    let marked = marked.or_else(|error| continue_without_receipt(journal, error, events));
+    let Receipt { plan, steps, .. } = &journal.receipt;
+    for &index in indices {
+        match &marked {
+            Err(error) if index == first => events.failed(index, &plan.steps[index], error),
+            _ => events.done(index, &plan.steps[index], &steps[index].outcome),
+        }
+    }
+    marked.map_err(|error| (first, error))
 }
 
 /// Decides whether to continue without a receipt. After an irreversible step, finishing is safer

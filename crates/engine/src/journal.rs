@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::reserved::ReservedFile;
-use etcdha_host::{HostPath, files, parallel_map};
+use etcdha_host::{HostPath, files, versions};
 use etcdha_model::without_private_keys;
 use etcdha_steps::{Receipt, RunResult, Step, StepRecord, StepState};
 use jiff::Timestamp;
@@ -37,6 +37,8 @@ pub struct Journal {
     reserved: Option<ReservedFile>,
     /// Directories on hosts that get a copy, for operators who work from another machine.
     copies: Vec<HostPath>,
+    /// The version that they got last.
+    copied: Vec<u8>,
     /// Why the file is out of date, if it is.
     pub(super) write_error: Option<ReceiptError>,
 }
@@ -61,6 +63,7 @@ impl Journal {
             path,
             reserved: Some(reserved),
             copies,
+            copied: Vec::new(),
             write_error: None,
             next_phase: 0,
         })
@@ -73,6 +76,7 @@ impl Journal {
             path,
             reserved: None,
             copies,
+            copied: Vec::new(),
             write_error: None,
             next_phase: 0,
         }
@@ -181,14 +185,13 @@ impl Journal {
         }
         let (name, text) = (self.receipt.file_name(), encode(&self.receipt, &self.path));
         let Ok(text) = text else { return };
-        let write = |place: &HostPath| {
-            files::ensure_dir(place, 0o700)?;
-            files::write_atomic(place.join(&name), &text, RECEIPT_MODE)
-        };
-        let copies = std::mem::take(&mut self.copies);
-        for written in parallel_map(copies, |place| write(&place).map(|()| place)) {
+        let places = std::mem::take(&mut self.copies);
+        let paths = Vec::from_iter(places.iter().map(|place| place.join(&name)));
+        let results = versions::replace_all(&paths, &self.copied, &text);
+        self.copied = text;
+        for (place, written) in places.into_iter().zip(results) {
             match written {
-                Ok(place) => self.copies.push(place),
+                Ok(()) => self.copies.push(place),
                 // An unreachable host was reported when the run began, or will be by the step that
                 // needs it.
                 Err(error) if error.source.kind() == ErrorKind::NotConnected => {}

@@ -24,6 +24,10 @@ pub(super) fn ready(receipt: &Receipt, phase: Range<usize>) -> Vec<usize> {
         let is_unblocked = match step.depends_on {
             DependsOn::Everything => busy.is_empty(),
             DependsOn::OwnHost => busy.insert(&step.on),
+            DependsOn::Nothing => {
+                busy.insert(&step.on);
+                true
+            }
         };
         ready.extend((is_unblocked && state(index) == StepState::Pending).then_some(index));
         if step.depends_on == DependsOn::Everything {
@@ -138,13 +142,15 @@ mod tests {
 
     use super::*;
 
-    /// A host in capitals stands for a step that runs alone. States are done, started or pending.
+    /// A host in capitals stands for a step that runs alone, and `_` for an unordered one. States are done, started or pending.
     fn ready_steps(hosts: &str, states: &str) -> Vec<usize> {
         let steps = hosts.chars().map(|host| {
             let action = Action::VerifyMembers(VerifyMembers::of(1));
             let step = Step::new(host.to_lowercase().to_string(), action);
             if host.is_uppercase() {
                 step
+            } else if host == '_' {
+                step.unordered()
             } else {
                 step.independent()
             }
@@ -173,6 +179,14 @@ mod tests {
         assert_eq!(ready_steps("ababCab", "dddds"), [0; 0]);
         assert_eq!(ready_steps("ababCab", "ddddd"), [5, 6]);
         assert_eq!(ready_steps("AB", ""), [0]);
+    }
+
+    #[test]
+    fn unordered_steps_wait_only_for_those_that_run_alone() {
+        assert_eq!(ready_steps("A___B", ""), [0]);
+        assert_eq!(ready_steps("A___B", "ds"), [2, 3]);
+        assert_eq!(ready_steps("A___B", "dsdd"), [0; 0]);
+        assert_eq!(ready_steps("A___B", "dddd"), [4]);
     }
 
     #[test]

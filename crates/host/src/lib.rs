@@ -50,6 +50,7 @@ pub mod tls_probe;
 pub mod transfer;
 pub mod trust;
 
+pub mod versions;
 pub mod walk;
 pub mod write_behind;
 

@@ -213,6 +213,8 @@ pub enum DependsOn {
     Everything,
     /// The earlier steps of its host, and those that run alone. It can't use the CA.
     OwnHost,
+    /// Only the earlier steps that run alone. It can't use the CA either.
+    Nothing,
 }
 
 impl DependsOn {
@@ -236,6 +238,13 @@ impl Step {
     #[must_use]
     pub fn independent(mut self) -> Self {
         self.depends_on = DependsOn::OwnHost;
+        self
+    }
+
+    /// Lets it overlap with the steps of its own host, too: see [`DependsOn::Nothing`].
+    #[must_use]
+    pub fn unordered(mut self) -> Self {
+        self.depends_on = DependsOn::Nothing;
         self
     }
 

@@ -202,7 +202,7 @@ fn run_rollback(
         next: format!("Continue: {}", WorkflowRequest::Undo),
     };
     block_on(async {
-        let copies = store::copies(&context.hosts, &receipt.plan);
+        let copies = store::copies(&context.hosts, target.spec.as_deref(), &receipt.plan);
         let journal = Journal::reopen(receipt, path, copies);
         let result = roll_back(journal, rollback.end, stuck, &mut context, &events).await;
         guard.disarm();

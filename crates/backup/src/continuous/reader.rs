@@ -10,14 +10,16 @@ use etcdha_formats::snapshot::segments::{
 };
 use etcdha_host::{files, interrupt};
 use etcdha_model::SnapshotLocation;
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesOrdered;
 
 use super::MomentError;
+use crate::save::run_blocking;
 use crate::source::{SourceError, SourceRequest, identities};
 
-/// How many segments are fetched at a time, and how many bytes they may have together.
-const BATCH: usize = 32;
-const BATCH_BYTES: u64 = 16 << 20;
+/// How many segments are fetched ahead of their turn, and how many bytes they may have together.
+const AHEAD: usize = 128;
+const AHEAD_BYTES: u64 = 16 << 20;
 
 /// If more segments than this can't be fetched, the fault is the store's, and no others are tried.
 const MAX_UNAVAILABLE: usize = 3;
@@ -144,34 +146,33 @@ impl<'a> Reader<'a> {
     async fn append_chain<'l>(
         &self,
         consumer: &mut impl Consumer,
-        mut chain: &[Listed<'l>],
+        chain: &[Listed<'l>],
         progress: &dyn Fn(i64),
     ) -> Result<Option<(Listed<'l>, Unusable)>, MomentError> {
-        while !chain.is_empty() && !consumer.is_complete() {
-            let mut bytes = 0_u64;
-            let fitting = chain.iter().take(BATCH).take_while(|(_, segment)| {
-                bytes = bytes.saturating_add(segment.size);
-                bytes <= BATCH_BYTES
-            });
-            let (batch, rest) = chain.split_at(fitting.count().max(1));
-            chain = rest;
-            let fetched = join_all(batch.iter().map(|listed| self.fetch(*listed))).await;
-            for (listed, packed) in batch.iter().zip(fetched) {
-                if consumer.is_complete() {
-                    break;
-                }
-                if interrupt::is_requested() {
-                    return Err(SourceError::Interrupted.into());
-                }
-                let appended = match packed?.and_then(|packed| self.unpack(&packed)) {
-                    Ok(plain) => Self::append(consumer, listed.1, &plain)?,
-                    Err(unusable) => Err(unusable),
-                };
-                if let Err(unusable) = appended {
-                    return Ok(Some((*listed, unusable)));
-                }
-                progress(consumer.revision());
+        let (mut coming, mut fetches) = (chain.iter().peekable(), FuturesOrdered::new());
+        let mut bytes_ahead = 0_u64;
+        for listed in chain {
+            if consumer.is_complete() {
+                break;
             }
+            while let Some(next) = coming.next_if(|(_, segment)| {
+                let fits = bytes_ahead.saturating_add(segment.size) <= AHEAD_BYTES;
+                fetches.is_empty() || (fetches.len() < AHEAD && fits)
+            }) {
+                bytes_ahead += next.1.size;
+                fetches.push_back(self.fetch(*next));
+            }
+            let packed = fetches.next().await.filter(|_| !interrupt::is_requested());
+            let packed = packed.ok_or(SourceError::Interrupted)??;
+            bytes_ahead -= listed.1.size;
+            let appended = match packed.and_then(|packed| self.unpack(&packed)) {
+                Ok(plain) => Self::append(consumer, listed.1, &plain)?,
+                Err(unusable) => Err(unusable),
+            };
+            if let Err(unusable) = appended {
+                return Ok(Some((*listed, unusable)));
+            }
+            progress(consumer.revision());
         }
         Ok(None)
     }
@@ -187,11 +188,15 @@ impl<'a> Reader<'a> {
         match (self.location_of(listed), &self.client) {
             (SnapshotLocation::Path(path), _) => {
                 let holder = self.request.for_location(&path.clone().into());
-                Ok(match files::read_optional(holder.file(&path)) {
-                    Ok(Some(packed)) => Ok(packed),
-                    Ok(None) => Err("it is gone".to_owned().into()),
-                    Err(error) => Err(Unusable::unavailable(&error.source)),
-                })
+                let file = holder.file(&path);
+                // A call to a host blocks its thread for a round trip.
+                Ok(
+                    match run_blocking(move || files::read_optional(file)).await {
+                        Ok(Some(packed)) => Ok(packed),
+                        Ok(None) => Err("it is gone".to_owned().into()),
+                        Err(error) => Err(Unusable::unavailable(&error.source)),
+                    },
+                )
             }
             (SnapshotLocation::Object(object), Some(client)) => {
                 let mut packed = Vec::new();

@@ -98,8 +98,13 @@ pub async fn plan(
         .iter()
         .map(|one| (one.stored.location.clone(), one.stored.taken_at));
     let removals = found.orphans.into_iter().chain(to_remove);
-    let removals =
-        removals.map(|(path, taken_at)| Action::RemoveSnapshot(RemoveSnapshot { path, taken_at }));
+    let removals = removals.map(|(path, taken_at)| {
+        // A store makes each request wait. On a disk, many syncs at once would slow etcd down.
+        let overlaps = matches!(path, SnapshotLocation::Object(_));
+        let removal = Action::RemoveSnapshot(RemoveSnapshot { path, taken_at });
+        let step = Step::new(Target::Operator, removal);
+        if overlaps { step.unordered() } else { step }
+    });
     let abandoned = found.uploads.into_iter();
     let abandoned =
         abandoned.filter(|upload| request.now.duration_since(upload.begun) >= request.upload_age);
@@ -110,10 +115,8 @@ pub async fn plan(
             begun: upload.begun,
         })
     });
-    let steps = removals
-        .chain(segments)
-        .chain(sweeps)
-        .map(|action| Step::new(Target::Operator, action));
+    let others = segments.into_iter().chain(sweeps);
+    let steps = removals.chain(others.map(|action| Step::new(Target::Operator, action)));
     let plan = Plan {
         command: "snapshot prune".to_owned(),
         headline,

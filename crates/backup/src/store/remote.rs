@@ -16,7 +16,7 @@ use super::list::{ReadRecord, SnapshotListing, State, StoredUpload, state_from_r
 use super::named::time_from_name;
 
 /// How many records are read concurrently.
-const CONCURRENCY: usize = 8;
+const CONCURRENCY: usize = 32;
 
 /// If more records than this can't be read, the fault is the store's or that of the credentials.
 const MAX_UNREADABLE: usize = 3;

@@ -16,7 +16,7 @@ use crate::pairs::{self, Pair};
 use crate::walk::{self, WalkedFile};
 use crate::{
     Host, bulk, data_search, kernel, named_paths, probe, processes, program, records, space,
-    staged_dir, stat, transfer,
+    staged_dir, stat, transfer, versions,
 };
 
 /// A request to an agent. Paths are absolute paths on its host.
@@ -72,6 +72,8 @@ pub(crate) enum Request {
     Probe(probe::ProbeRequest),
     /// [`files::write_atomic`].
     Write(PathBuf, u32),
+    /// [`versions::apply`].
+    WriteVersion(PathBuf),
     /// [`named_paths::in_file`].
     NamedPaths(PathBuf),
     /// [`data_search::data_directories`].
@@ -154,7 +156,7 @@ impl Request {
         let (verb, path) = match self {
             Self::Write(path, _) | Self::WriteNew(path, _) => ("write", path),
             Self::CopyProgram(_, path, _) | Self::WriteEncrypted(path, _) => ("write", path),
-            Self::CommitParts(path, ..) => ("write", path),
+            Self::CommitParts(path, ..) | Self::WriteVersion(path) => ("write", path),
             Self::Chown(path, ..) => ("change the owner of", path),
             Self::ChangeMode(path, _) => ("change the mode of", path),
             Self::CopyLabel(_, path) => ("set the SELinux label of", path),
@@ -248,6 +250,7 @@ impl Request {
             Self::WriteNew(path, mode) => {
                 encode(&files::write_new(&path, &contents(&path)?, mode)?)
             }
+            Self::WriteVersion(path) => encode(&versions::apply(&path, &bytes)?),
             Self::NamedPaths(path) => encode(&named_paths::in_file(&path)?),
             Self::DataDirectories(root) => encode(&data_search::data_directories(&root)?),
             Self::Digest(path) => encode(&program::digest(&path)?),

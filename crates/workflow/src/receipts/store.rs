@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use etcdha_engine::{ReceiptError, load_receipt, load_trusted_receipt, store_receipt};
 use etcdha_host::node::receipts_on;
 use etcdha_host::records::digests;
+use etcdha_host::remote::RemoteHost;
 use etcdha_host::{Host, HostPath, Hosts, files, machine, parallel_map, trust};
+use etcdha_model::ClusterSpec;
 use etcdha_steps::{Plan, Receipt, RunResult, StepRecord, Target};
 
 /// How many of a host's newest receipts are usually fetched. Nobody undoes older ones.
@@ -180,13 +183,22 @@ pub fn concerns_hosts(plan: &Plan) -> bool {
     plan.targets().iter().any(|on| *on != Target::Operator)
 }
 
-/// The directories on hosts that get a copy of a plan's receipt, for other operators.
-pub fn copies(hosts: &Hosts, plan: &Plan) -> Vec<HostPath> {
-    let hosts = hosts
+/// The directories on hosts that get a copy of a plan's receipt, for other operators. Those reach the
+/// masters and the members too, so workers get one only if no other host does.
+pub fn copies(hosts: &Hosts, spec: Option<&ClusterSpec>, plan: &Plan) -> Vec<HostPath> {
+    let is_worker = |host: &Arc<RemoteHost>| {
+        let mut entries = spec
+            .iter()
+            .flat_map(|it| it.members.iter().chain(&it.absent));
+        entries.any(|entry| entry.is_worker() && entry.name.as_str() == host.name())
+    };
+    let connected = hosts
         .connected()
         .into_iter()
         .filter(|_| concerns_hosts(plan));
-    hosts.map(|host| receipts_on(&Host::Ssh(host))).collect()
+    let (workers, others): (Vec<_>, Vec<_>) = connected.partition(is_worker);
+    let keepers = if others.is_empty() { workers } else { others };
+    Vec::from_iter(keepers.into_iter().map(|it| receipts_on(&Host::Ssh(it))))
 }
 
 /// Removes the temporary files of runs that were killed while writing their receipt.

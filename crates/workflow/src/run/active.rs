@@ -40,7 +40,8 @@ impl Run {
             unfinished.is_running = false;
             return Err(RunError::Unfinished(unfinished));
         }
-        let copies = store::copies(&self.hosts(), &plan);
+        let spec = self.declared.get().map(|it| &it.spec);
+        let copies = store::copies(&self.hosts(), spec, &plan);
         let is_repair = self.is_repair(&plan);
         let directory = std::env::current_dir().unwrap_or_default();
         let arguments = self.invocation.arguments.clone();
