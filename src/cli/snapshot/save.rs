@@ -36,7 +36,7 @@ use crate::cli::{cluster_source, etcd};
 /// Save a snapshot of the cluster and verify it against the members
 ///
 /// Asks a healthy member that is not the leader first, then the others. Compares the digest of the
-/// snapshot with the server's, reads it back, and compares its HashKV with that of every member.
+/// snapshot with the server's, reads it back, and compares its HashKV with another member's.
 /// Only then does the file get its name, mode 0600, because it contains every Secret of the cluster.
 /// The record beside it (FILE.json) describes it. With compression or encryption, the plain data
 /// never has a file name on disk. In an S3 store, the object appears when it is complete and checked.
@@ -577,7 +577,7 @@ impl SaveEvents for ProgressEvents<'_> {
     }
 
     fn comparing(&self) {
-        self.switch_to(Some("compare HashKV with every member".to_owned()));
+        self.switch_to(Some("compare HashKV with a member".to_owned()));
     }
 
     fn encoding(&self) {

@@ -18,7 +18,7 @@ async fn a_compacted_3_4_grows_and_its_survivor_is_saved() {
     let saved: serde_json::Value = serde_json::from_str(&saved.stdout).unwrap();
     assert_eq!(
         saved["record"]["equalTo"].as_array().map(Vec::len),
-        Some(3),
+        Some(1),
         "{saved}"
     );
 

@@ -4,7 +4,7 @@ use etcdha_testbed::wait;
 
 use super::processes;
 use super::wrong_release::on_the_newest_3_5;
-use crate::support::TIMEOUT;
+use crate::support::{TIMEOUT, json};
 use crate::takeover::fixture::{Installed, assert_has, etcdha, shell};
 
 fn id_of(cluster: &Installed, part: &str) -> String {
@@ -131,4 +131,34 @@ fn a_member_that_also_advertises_a_shared_url_is_asked_at_its_own() {
     .unwrap();
     assert_has(&etcdha(hosts, 0, "status"), "tolerates 1");
     etcdha(hosts, 0, "member restart e3 --yes");
+}
+
+#[test]
+fn a_save_asks_one_member_and_the_next_only_if_that_disagrees() {
+    let cluster = on_the_newest_3_5();
+    let hosts = &cluster.hosts;
+    etcdha(hosts, 0, "member move-leader e1 --yes");
+    cluster.etcdctl("e1", "put colour aquamarine");
+    let save = |code| {
+        let line = ["snapshot", "save", "backups/", "-o", "json"];
+        json(&hosts.run_expecting(code, &line).stdout)
+    };
+    let saved = save(0);
+    let witness = if saved["record"]["member"] == "e2" {
+        "e3"
+    } else {
+        "e2"
+    };
+    assert_eq!(saved["record"]["equalTo"], serde_json::json!([witness]));
+
+    for name in ["e2", "e3"] {
+        let edit = format!("s/aquamarine/aquamari{name}/g");
+        let database = "/var/lib/etcd/default/member/snap/db";
+        let script = format!("systemctl stop etcd; sed -i {edit} {database}; systemctl start etcd");
+        shell(hosts.host(name), &script);
+    }
+    let saved = save(5);
+    let sender = &saved["record"]["member"];
+    assert_eq!(saved["record"]["equalTo"], serde_json::json!([sender]));
+    assert_eq!(saved["different"].as_array().unwrap().len(), 2, "{saved}");
 }

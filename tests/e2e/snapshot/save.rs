@@ -142,10 +142,9 @@ async fn a_snapshot_is_verified_by_all_members_and_a_sender_that_dies_is_replace
     assert_eq!(saved.status.code(), Some(0), "{}", saved.stderr);
     let saved = json(&saved);
     assert_eq!(saved["proven"], true, "{saved}");
-    assert_eq!(
-        saved["record"]["equalTo"],
-        serde_json::json!(["m1", "m2", "m3"])
-    );
+    let mut others = vec!["m1", "m2", "m3"];
+    others.retain(|it| *it != leader(&cluster) && saved["record"]["member"] != *it);
+    assert_eq!(saved["record"]["equalTo"], serde_json::json!(others));
     assert_eq!(saved["record"]["cluster"]["name"], "prod");
     assert_ne!(
         saved["record"]["member"],

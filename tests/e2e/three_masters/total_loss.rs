@@ -393,7 +393,7 @@ fn with_an_external_etcd_the_masters_and_the_members_come_back() {
     );
     assert_eq!(
         saved["record"]["equalTo"].as_array().unwrap().len(),
-        3,
+        1,
         "{saved}"
     );
 }

@@ -1,5 +1,5 @@
 //! Limits the snapshots that a follower saves for a file which changes all the time, such as a
-//! rotated token. Each snapshot takes space, and holds up the writes of every member for its HashKV.
+//! rotated token. Each snapshot takes space, and holds up the writes of one member for its HashKV.
 //!
 //! Invariant: a change is only delayed, and never one of a signing key, a revocation list or the
 //! encryption keys. Those are settings of their own, beside the files that hold them.

@@ -1,11 +1,13 @@
-//! Verifies a snapshot against the cluster, by comparing the file's HashKV with every member's at
-//! the snapshot's revision.
+//! Verifies a snapshot against the cluster, by comparing the file's HashKV with a member's at the
+//! snapshot's revision.
+//!
+//! A member applies no writes while it hashes, so the next one is asked only until one agrees.
 
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::snapshot::HashKv;
-use etcdha_model::etcd::ClusterView;
+use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, Revision};
 
 /// How often to ask a member that has not applied the snapshot's last revision yet.
@@ -39,23 +41,41 @@ pub struct Comparison {
     pub not_compared: Vec<(String, String)>,
 }
 
-/// Requests the HashKV of every voting member that is up. If the revision `is_compacted`, a member
-/// would answer with the hash that it has kept from that compaction, which no file has any more.
-///
-/// A member applies no writes while it hashes, so they are asked one after the other.
-pub(super) async fn request_hashes(
-    view: &ClusterView,
+/// Returns the voting members in the order in which they are asked. Those that are down cost
+/// nothing. Writes go on without a follower, and the `sender` proves the least about its own file.
+pub(super) fn in_order<'a>(view: &'a ClusterView, sender: &str) -> Vec<&'a MemberView> {
+    let mut members = Vec::from_iter(view.voters());
+    let leader = view.leader().map(|it| it.info.id);
+    members.sort_by_key(|it| {
+        (
+            it.status.is_ok(),
+            it.info.name == sender,
+            Some(it.info.id) == leader,
+        )
+    });
+    members
+}
+
+/// Asks these members in turn, until one has given its HashKV. If the revision `is_compacted`, a
+/// member would answer with the hash that it has kept from that compaction, which no file has any
+/// more.
+pub(super) async fn request_hash(
+    members: &[&MemberView],
     access: &ClusterAccess,
     revision: i64,
     is_compacted: bool,
 ) -> Vec<(String, HashResponse)> {
     let mut responses = Vec::new();
-    for member in view.voters() {
+    for member in members {
         let response = match &member.status {
             Err(why) => HashResponse::Unavailable(why.clone()),
             Ok(_) => hash_of(&member.info.client_urls, access, revision, is_compacted).await,
         };
+        let has_hash = matches!(response, HashResponse::Hash { .. });
         responses.push((member.info.name.clone(), response));
+        if has_hash {
+            break;
+        }
     }
     responses
 }

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -157,17 +158,18 @@ async fn attempt(
         other => AttemptError::Member(other.to_string()),
     })?;
     events.verifying();
-    // The members compute their hashes while the file is read back.
+    // The first member computes its hash while the file is read back.
+    let members = compare::in_order(&plan.view, &candidate.name);
     let access = &with_hash_timeout(access, received.image_bytes);
     let handle = spool.handle().map_err(AttemptError::File)?;
     let revision = last_revision(&handle);
     let requests = async {
         match revision {
-            Some(revision) => compare::request_hashes(&plan.view, access, revision, false).await,
+            Some(revision) => compare::request_hash(&members, access, revision, false).await,
             None => Vec::new(),
         }
     };
-    let (responses, verification) =
+    let (mut responses, verification) =
         tokio::join!(requests, read_back(&spool, plan.spool.path(), &received));
     let verification = verification?;
     let contents = verification.contents.as_ref();
@@ -180,17 +182,24 @@ async fn attempt(
     let origin = contents.map(|it| it.origin.clone());
     events.comparing();
     let is_compacted = hash.compact_revision == hash.revision;
-    let responses = if revision == Some(hash.revision) && !is_compacted {
-        responses
-    } else {
-        compare::request_hashes(&plan.view, access, hash.revision, is_compacted).await
+    if revision != Some(hash.revision) || is_compacted {
+        responses.clear();
+    }
+    let handle = Arc::new(handle);
+    let comparison = loop {
+        let (sender, answered, handle) =
+            (candidate.name.clone(), responses.clone(), handle.clone());
+        let comparison = run_blocking(move || {
+            let as_if = |compacted| rehash(&handle, hash.revision, compacted).ok();
+            compare::compare(&hash, &sender, answered, as_if)
+        });
+        let comparison = comparison.await.map_err(AttemptError::Member)?;
+        let unasked = &members[responses.len()..];
+        if unasked.is_empty() || !comparison.equal.is_empty() {
+            break comparison;
+        }
+        responses.extend(compare::request_hash(unasked, access, hash.revision, is_compacted).await);
     };
-    let sender = candidate.name.clone();
-    let comparison = run_blocking(move || {
-        let as_if = |compacted| rehash(&handle, hash.revision, compacted).ok();
-        compare::compare(&hash, &sender, responses, as_if)
-    });
-    let comparison = comparison.await.map_err(AttemptError::Member)?;
     Ok(VerifiedSnapshot {
         spool,
         transfer,
