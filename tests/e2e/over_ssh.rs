@@ -239,7 +239,7 @@ async fn a_login_by_ssh_is_all_that_hosts_have_to_offer() {
     wait_for_no_agents(&fixture);
 }
 
-/// Neither existing nor newly generated keys go over the connection.
+/// Whoever records the connection, as sudo may, gets neither existing nor newly generated keys.
 fn private_keys_stay_where_they_are(fixture: &Fixture) {
     let client = fixture.home.join("own-client");
     let file = |extension| client.with_extension(extension);
@@ -258,11 +258,9 @@ fn private_keys_stay_where_they_are(fixture: &Fixture) {
     assert_eq!(fs::read(&key).unwrap(), before);
     let record = fs::read(file("record")).unwrap();
     let record = String::from_utf8_lossy(&record);
-    // The placeholder for keys.
-    assert!(record.contains("BEGIN ETCDHA REMOTE PRIVATE KEY"));
-    for kind in ["BEGIN PRIVATE", "BEGIN EC", "BEGIN RSA", "BEGIN ENCRYPTED"] {
-        assert!(!record.contains(kind), "{kind} went over the connection");
-    }
+    // Only the agent's greeting is not encrypted.
+    assert!(record.contains("\"protocol\""));
+    assert!(!record.contains("-----BEGIN"));
     fs::rename(file("plain"), &client).unwrap();
 }
 

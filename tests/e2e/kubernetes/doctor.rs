@@ -3,7 +3,6 @@
 use std::fs;
 
 use anyhow::ensure;
-use etcdha_testbed::kubernetes::KUBEADM_CONFIG;
 use etcdha_testbed::{capture, wait};
 
 use super::masters::{Masters, READY};
@@ -161,9 +160,9 @@ fn a_deleted_manifest_is_written_again_as_advised(masters: &Masters) {
         &etcdha(masters, 5, "status"),
         "kube-scheduler.yaml does not exist",
     );
-    let advice = &finding[finding.find("kubeadm init").unwrap()..];
-    let (advice, _) = advice.split_once("FILE").unwrap();
-    shell(m1, &format!("{advice}{KUBEADM_CONFIG}"));
+    let (_, advice) = finding.split_once("without your own edits: ").unwrap();
+    let advice = advice.split(" also: ").next().unwrap();
+    shell(m1, &format!("cd /root; {advice}"));
     wait_until_healthy(masters);
 }
 

@@ -123,8 +123,11 @@ async fn leave_and_recover(turn: usize) {
     fixture.run_with_faults("member remove m2", "m2", &steps);
     fixture.verify(&["m1", "m3", "m4", "m5"]).await;
     assert_retired(cluster.host("m2"));
-    let refused = cluster.run_expecting(3, &["discover", "m2", "--dry-run"]);
-    assert!(refused.stderr.contains("[member-removed]"), "{refused:?}");
+    let refused = cluster.run_expecting(2, &["discover", "m2", "--dry-run"]);
+    assert!(
+        refused.stderr.contains("no service runs etcd"),
+        "{refused:?}"
+    );
 
     fixture.run_with_faults(
         "member replace m5 --with=m2",

@@ -48,8 +48,15 @@ fn main_job(masters: &Masters) {
     let manifest = masters.host("m1").manifest_path("kube-apiserver.yaml");
     let before = fs::read(&manifest).unwrap();
     guide("discover");
-    let output = guide("member add").stderr;
-    assert!(output.contains("restart its apiserver"), "{output}");
+    let apiserver = || {
+        let found = masters
+            .host("m1")
+            .check(&["pgrep", "-f", "^([^ ]*/)?kube-apiserver "]);
+        found.unwrap().stdout
+    };
+    let first = apiserver();
+    guide("member add");
+    assert_ne!(apiserver(), first);
     assert_eq!(fs::read(&manifest).unwrap(), before);
     guide("etcd repoint");
     guide("status");

@@ -99,6 +99,8 @@ impl Walk<'_> {
         let is_change = line != "status" && !line.starts_with("snapshot save");
         let mut words: Vec<_> = line.split(' ').collect();
         words.extend(is_change.then_some("--yes"));
+        // The stand-in for the kubelet runs its pods itself, so no host has containerd.
+        words.extend((line == "status").then_some("--ignore=N014"));
         let before = is_change.then(|| self.observe().ok()).flatten();
         let (who, transcript) = (self.operator().name, self.transcript);
         transcript.detail(format!("{who}$ etcdha {}", words.join(" ")));

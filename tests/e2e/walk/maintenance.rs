@@ -35,6 +35,10 @@ impl Walk<'_> {
             // A spare host that is not declared would keep the old CA.
             self.write_file(&self.correct_file(&NAMES));
         }
+        for name in NAMES.into_iter().filter(|_| upgrades) {
+            let endpoint = "runtime-endpoint: unix:///run/testbed-kubelet/runtime.sock\n";
+            self.hosts.get(name).write("/etc/crictl.yaml", endpoint)?;
+        }
         self.hosts.is_rotating = rotates;
         // `maintenance::worst_day` loses members during a rotation and an upgrade.
         let may_last = !rotates && !upgrades && self.tolerates_a_loss();

@@ -14,6 +14,7 @@
 
 mod backoff;
 mod container;
+mod images;
 mod in_place;
 mod libraries;
 mod pod;

@@ -73,6 +73,7 @@ pub fn run(options: &Options) -> Result<()> {
     for directory in [&options.log_dir, &options.state_dir] {
         fs::create_dir_all(directory).with_context(|| format!("make {}", directory.display()))?;
     }
+    super::images::serve(&options.state_dir)?;
     let mut source = Source::new(options.manifests.clone());
     let mut backoff = Backoff::default();
     let mut workers: BTreeMap<String, Worker> = BTreeMap::new();
