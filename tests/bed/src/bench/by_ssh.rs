@@ -156,7 +156,7 @@ fn many_hosts(fixture: &Fixture, rounds: u8) -> Result<()> {
         fixture.time_logins(hosts)
     })?;
     compare("certs check, no delay", &check)?;
-    fixture.add_latency()?;
+    fixture.add_latency(ROUND_TRIP)?;
     let ratio = compare(
         &format!("certs check, round trip of {ROUND_TRIP:?}"),
         &check,
@@ -245,11 +245,11 @@ impl Fixture {
     }
 
     /// Adds a latency of [`ROUND_TRIP`] to every host.
-    fn add_latency(&self) -> Result<()> {
+    pub(super) fn add_latency(&self, round_trip: Duration) -> Result<()> {
         let file = self.dir.join("home/config");
         let mut config = fs::read_to_string(&file)?;
         for host in self.bed.hosts() {
-            let port = relay((host.address(), 22).into(), ROUND_TRIP)?;
+            let port = relay((host.address(), 22).into(), round_trip)?;
             let direct = format!("HostName {}\n", host.address());
             config = config.replace(&direct, &format!("HostName 127.0.0.1\n Port {port}\n"));
         }

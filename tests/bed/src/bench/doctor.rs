@@ -17,6 +17,11 @@ const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// Ten times the hosts may take ten times the time and memory, and a fifth more for noise.
 const GROWTH_LIMIT: u32 = 12;
 
+/// The round trip to an operator on another continent.
+const DELAY: Duration = Duration::from_millis(100);
+
+const ROUND_TRIP_LIMIT: f64 = 30.0;
+
 /// The exit code of `doctor` if it has found problems.
 const PROBLEMS_FOUND: i32 = 5;
 
@@ -35,6 +40,11 @@ pub(crate) fn run(options: &SshOptions) -> Result<()> {
     let fixture = runtime.block_on(Fixture::new::<MOST_HOSTS>(options, SIZES))?;
     let [small, medium, large] = SIZES.map(|hosts| measure(&fixture, hosts, options.rounds));
     let (small, medium, large) = (small?, medium?, large?);
+    fixture.add_latency(DELAY)?;
+    println!("with a round trip of {DELAY:?}:");
+    let far = measure(&fixture, SIZES[0], options.rounds)?;
+    let round_trips = far.time.saturating_sub(small.time).div_duration_f64(DELAY);
+    println!("That makes {round_trips:.0} round trips in turn.");
     ensure!(
         small.time <= TIME_LIMIT,
         "five hosts take more than {TIME_LIMIT:?}"
@@ -47,6 +57,10 @@ pub(crate) fn run(options: &SshOptions) -> Result<()> {
         large.kibibytes <= medium.kibibytes * GROWTH_LIMIT,
         "the memory grows faster than the number of hosts"
     );
+    ensure!(
+        round_trips <= ROUND_TRIP_LIMIT,
+        "doctor waits for more than {ROUND_TRIP_LIMIT} round trips"
+    );
     Ok(())
 }
 
@@ -56,7 +70,10 @@ fn measure(fixture: &Fixture, hosts: usize, rounds: u8) -> Result<Cost> {
     let mut text = fs::read_to_string(&file)?;
     for number in 2..=hosts {
         let name = format!("name: m{number},");
-        text = text.replace(&name, &format!("{name} roles: [worker],"));
+        let as_worker = format!("{name} roles: [worker],");
+        if !text.contains(&as_worker) {
+            text = text.replace(&name, &as_worker);
+        }
     }
     fs::write(&file, text)?;
     // The first run copies etcdha to the hosts.
@@ -65,9 +82,12 @@ fn measure(fixture: &Fixture, hosts: usize, rounds: u8) -> Result<Cost> {
     let costs = costs.collect::<Result<Vec<_>>>()?;
     let time = median(costs.iter().map(|cost| cost.time).collect());
     let kibibytes = costs.iter().map(|cost| cost.kibibytes).max().unwrap_or(0);
+    let seconds = || costs.iter().map(|cost| cost.time.as_secs_f64());
     println!(
-        "{hosts:>3} hosts  {:>5.2} s  {:>4} MiB",
+        "{hosts:>3} hosts  {:>5.2} s ({:.2} to {:.2})  {:>4} MiB",
         time.as_secs_f64(),
+        seconds().fold(f64::INFINITY, f64::min),
+        seconds().fold(0.0, f64::max),
         kibibytes / 1024
     );
     Ok(Cost { time, kibibytes })
