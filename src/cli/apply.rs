@@ -10,6 +10,7 @@ use etcdha_planner::commands::departure::still_held;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
 use etcdha_planner::request::{AddRequest, Inputs, RemoveRequest};
+use etcdha_workflow::Logins;
 use etcdha_workflow::apply::{self, ApplyRequest};
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::maintenance::has_begun_turns;
@@ -294,7 +295,7 @@ pub(super) fn request(
     wait: Duration,
     session: &Session,
 ) -> Result<ApplyRequest, CliError> {
-    let spec = cluster_source::connect(file.checked.spec, session);
+    let spec = cluster_source::connect_with(file.checked.spec, session, Logins::All);
     request_for(spec, &file.path, etcd, wait, session)
 }
 

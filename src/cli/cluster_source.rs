@@ -12,6 +12,7 @@ use etcdha_model::{
     SpecError, is_ssh_destination,
 };
 use etcdha_workflow::Cluster;
+use etcdha_workflow::Logins;
 use etcdha_workflow::config::file::{
     ClusterFile, ClusterFileError, DEFAULT_PATHS, load_cluster_file,
 };
@@ -39,7 +40,12 @@ pub(super) fn load_optional(session: &Session) -> Result<Option<Cluster>, CliErr
 /// Connects to the `ssh:` hosts. An unreachable host is only a warning here; a command that needs
 /// it is refused later.
 pub(super) fn connect(spec: ClusterSpec, session: &Session) -> Cluster {
-    let cluster = connect_quietly(spec, session);
+    connect_with(spec, session, Logins::Servers)
+}
+
+/// Like [`connect`], for a command that may say that it needs the workers too.
+pub(super) fn connect_with(spec: ClusterSpec, session: &Session, logins: Logins) -> Cluster {
+    let cluster = log_in(spec, session, logins);
     for member in cluster.members.iter().filter(|member| !member.is_worker()) {
         if let Some(error) = cluster.host(member).login_error() {
             session
@@ -53,8 +59,12 @@ pub(super) fn connect(spec: ClusterSpec, session: &Session) -> Cluster {
 
 /// Connects to the `ssh:` hosts, for a command that has warned of the unreachable ones already.
 pub(super) fn connect_quietly(spec: ClusterSpec, session: &Session) -> Cluster {
+    log_in(spec, session, Logins::Servers)
+}
+
+fn log_in(spec: ClusterSpec, session: &Session, logins: Logins) -> Cluster {
     let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
-    Cluster::connect(spec, ssh, hosts.clone())
+    Cluster::connect(spec, ssh, hosts.clone(), logins)
 }
 
 /// Reads the cluster file, if any, without connecting to a host.

@@ -10,6 +10,7 @@ use etcdha_model::{
     ClusterSpec, SSH_DESTINATION_FORMS, SshDestination, counted, is_ssh_destination,
 };
 use etcdha_workflow::Cluster;
+use etcdha_workflow::Logins;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
     HostReading, NamedWorker, Trial, add_other_members, add_reset_master, add_workers, finish,
@@ -231,7 +232,7 @@ pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Ou
     complete_destinations(&mut spec);
     spec.resolve_paths(&directory);
     let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
-    let cluster = Cluster::connect(spec, ssh, hosts.clone());
+    let cluster = Cluster::connect(spec, ssh, hosts.clone(), Logins::Servers);
     let trial = block_on(try_cluster_file(&cluster, credentials))?;
     Ok(report_trial(&trial, output))
 }

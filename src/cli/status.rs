@@ -12,6 +12,7 @@ use etcdha_planner::examine::overview::Overview;
 use etcdha_planner::examine::status::{ClusterStatus, LiveMember, MemberRow};
 use etcdha_planner::findings::{Danger, Finding, FindingId, lines};
 use etcdha_workflow::Cluster;
+use etcdha_workflow::Logins;
 use etcdha_workflow::collect::{Purpose, Sources, collect};
 use etcdha_workflow::run::Run;
 use serde::Serialize;
@@ -218,7 +219,7 @@ pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outc
         }
         spec => spec,
     };
-    let spec = spec.map(|spec| cluster_source::connect(spec, session));
+    let spec = spec.map(|spec| cluster_source::connect_with(spec, session, Logins::All));
     // An unfinished restore is a likely reason why no member answers.
     report(args, spec.as_ref(), session, output).map_err(|error| match session.run.unfinished() {
         Some(running) if running.is_running => error.detail(running.to_string()),

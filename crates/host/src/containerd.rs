@@ -80,7 +80,7 @@ pub struct Settings {
 /// # Errors
 /// containerd is missing, or its configuration is invalid.
 pub fn settings(host: &Host) -> Result<Settings, FileError> {
-    kubeadm::output(host, &["containerd", "config", "dump"], TIMEOUT).map(|text| parse(&text))
+    kubeadm::query(host, &["containerd", "config", "dump"], TIMEOUT).map(|text| parse(&text))
 }
 
 /// Returns the settings of a containerd that has no configuration.
@@ -88,7 +88,7 @@ pub fn settings(host: &Host) -> Result<Settings, FileError> {
 /// # Errors
 /// containerd is missing.
 pub fn default_settings(host: &Host) -> Result<Settings, FileError> {
-    kubeadm::output(host, &["containerd", "config", "default"], TIMEOUT).map(|text| parse(&text))
+    kubeadm::query(host, &["containerd", "config", "default"], TIMEOUT).map(|text| parse(&text))
 }
 
 /// The dump has one key on each line. The second name of each setting is that of containerd 2.
@@ -142,7 +142,7 @@ impl RuntimeCgroups {
         let mut command = vec!["containerd"];
         command.extend(file.into_iter().flat_map(|file| ["--config", file]));
         command.extend(["config", "dump"]);
-        kubeadm::output(host, &command, TIMEOUT).map(|dump| Self::parse(&dump))
+        kubeadm::query(host, &command, TIMEOUT).map(|dump| Self::parse(&dump))
     }
 
     /// Parses the output of `containerd config dump`. Returns `None` if containerd serves no

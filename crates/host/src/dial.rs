@@ -13,6 +13,8 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -111,7 +113,27 @@ pub async fn dial_with(
     };
     let name = server_name(host).map_err(io::Error::other)?;
     let stream = connect(hosts, host, port, reading).await?;
-    Ok(Box::new(over_tls(stream, name, config).await?))
+    Ok(Box::new(
+        on_own_thread(over_tls(stream, name, config)).await?,
+    ))
+}
+
+/// A handshake blocks while another host signs. On the caller's thread, that would hold up all
+/// requests that the caller awaits together.
+async fn on_own_thread(
+    handshake: impl Future<Output = io::Result<TlsStream<Stream>>> + Send + 'static,
+) -> io::Result<TlsStream<Stream>> {
+    let (mut sender, receiver) = oneshot::channel();
+    let runtime = Handle::current();
+    tokio::task::spawn_blocking(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                stream = handshake => drop(sender.send(stream)),
+                () = sender.closed() => {}
+            }
+        });
+    });
+    receiver.await.map_err(io::Error::other)?
 }
 
 /// Completes the TLS handshake over an open connection.

@@ -111,6 +111,14 @@ impl Host {
         })
     }
 
+    /// Lets the next reads see the host anew, also during an [`Observation`](crate::Observation).
+    /// Whoever waits for a change calls this after each pause.
+    pub fn forget_answers(&self) {
+        if let Self::Ssh(remote) = self {
+            remote.forget_answers();
+        }
+    }
+
     /// Sends `request` to the agent, or calls `local` with the root directory.
     pub(crate) fn dispatch<T: DeserializeOwned>(
         &self,

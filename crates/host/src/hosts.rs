@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Component, Path};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use crate::host::Host;
 use crate::locked;
+use crate::observation::{ConnectionKey, Observation};
 use crate::path::HostPath;
-use crate::remote::{RemoteHost, Target};
+use crate::remote::{Payload, RemoteHost, Target};
 
 /// Logs in to hosts.
 pub trait Connector: Send + Sync {
@@ -37,6 +38,22 @@ struct Shared {
     loopback_owners: Mutex<BTreeMap<u16, Arc<RemoteHost>>>,
     /// The value of `--timeout`, or zero if the command has none.
     timeout: Mutex<Duration>,
+    observation: Mutex<Weak<Observation>>,
+}
+
+/// Leads to one host, by its name, and to no other.
+struct OnlyHost(Arc<RemoteHost>);
+
+impl Connector for OnlyHost {
+    fn connect(&self, target: &Target) -> Host {
+        Host::Ssh(if target.name == self.0.name() {
+            Arc::clone(&self.0)
+        } else {
+            RemoteHost::not_connected(&target.name)
+        })
+    }
+
+    fn close(&self) {}
 }
 
 /// The ways in which a server may be dialled.
@@ -70,6 +87,58 @@ impl Hosts {
         host.can_run().then(|| Self(Arc::new(shared)))
     }
 
+    /// Hosts of which only this one is reached. All servers are dialled through it.
+    pub(crate) fn only(host: Arc<RemoteHost>) -> Self {
+        Self(Arc::new(Shared {
+            connector: Some(Arc::new(OnlyHost(Arc::clone(&host)))),
+            only_proxy: Some(host),
+            ..Shared::default()
+        }))
+    }
+
+    /// Begins an observation, or joins the one that is under way. The agents get `survey` with
+    /// [`crate::remote::survey::serve_job`].
+    pub fn observe(&self, survey: &dyn Fn() -> Payload) -> Arc<Observation> {
+        let mut current = locked(&self.0.observation);
+        if let Some(observation) = current.upgrade() {
+            return observation;
+        }
+        let observation = Arc::new(Observation::new(survey()));
+        *current = Arc::downgrade(&observation);
+        for host in self.tried() {
+            observation.include(&host);
+        }
+        observation
+    }
+
+    fn observation(&self) -> Option<Arc<Observation>> {
+        locked(&self.0.observation).upgrade()
+    }
+
+    /// Like [`Host::forget_answers`], for all hosts. It also closes the connections that were kept.
+    pub fn forget_answers(&self) {
+        if let Some(observation) = self.observation() {
+            observation.forget();
+        }
+    }
+
+    /// True during an observation, when [`Self::keep_connection`] has an effect.
+    pub(crate) fn keeps_connections(&self) -> bool {
+        self.observation().is_some()
+    }
+
+    /// Keeps a connection to a server for [`Self::take_connection`], until the observation ends.
+    pub fn keep_connection<T: Send + 'static>(&self, key: ConnectionKey, connection: T) {
+        if let Some(observation) = self.observation() {
+            observation.keep_connection(key, connection);
+        }
+    }
+
+    /// Returns a connection that was kept. The server may have closed it since.
+    pub fn take_connection<T: 'static>(&self, key: &ConnectionKey) -> Option<T> {
+        self.observation()?.take_connection(key)
+    }
+
     /// Records the value of `--timeout`.
     pub fn set_request_timeout(&self, timeout: Duration) {
         *locked(&self.0.timeout) = timeout;
@@ -90,7 +159,11 @@ impl Hosts {
             Some(connector) => connector.connect(target),
             None => Host::Ssh(RemoteHost::not_connected(&target.name)),
         };
-        slot.get_or_init(connect).clone()
+        let host = slot.get_or_init(connect).clone();
+        if let Some((observation, remote)) = self.observation().zip(host.remote()) {
+            observation.include(remote);
+        }
+        host
     }
 
     /// The hosts to which a login has succeeded.

@@ -23,7 +23,10 @@ pub fn change(host: &Host, change: &KernelChange) -> Result<(), FileError> {
         let why = io::Error::other("only its files are accessible from here");
         return Err(failed("change the kernel of", root)(why));
     }
-    let run = |program, args: &[&str]| host.run_checked(program, args, TIMEOUT).map(drop);
+    let run = |program, args: &[&str]| {
+        let output = host.run(program, args, TIMEOUT)?;
+        output.checked(program, args, TIMEOUT).map(drop)
+    };
     let is_swap_active = |place: &String| {
         let table = read_optional(host.path("/proc/swaps"))?.unwrap_or_default();
         Ok::<_, FileError>(swaps(&String::from_utf8_lossy(&table)).contains(place))

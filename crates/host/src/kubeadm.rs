@@ -49,6 +49,16 @@ pub fn output(host: &Host, command: &[&str], timeout: Duration) -> Result<String
     CapturedOutput { code, text }.checked(program, args, timeout)
 }
 
+/// As [`output`], for a command with a short output that changes nothing: see [`Host::query`].
+///
+/// # Errors
+/// As there.
+pub fn query(host: &Host, command: &[&str], timeout: Duration) -> Result<String, FileError> {
+    let (program, args) = command.split_first().unwrap_or((&"", &[]));
+    let output = host.query("env", &[&[PATH], command].concat(), timeout)?;
+    output.checked(program, args, timeout)
+}
+
 /// Lists the paths at which a program is looked for, in order.
 pub fn search_path(program: &str) -> impl Iterator<Item = PathBuf> {
     let directories = PATH.trim_start_matches("PATH=").split(':');
@@ -74,7 +84,7 @@ pub fn find(host: &Host, program: &str) -> Result<Option<PathBuf>, FileError> {
 /// The host can't be reached.
 pub fn has_kubectl(host: &Host) -> Result<bool, FileError> {
     let command = [PATH, "kubectl", "version", "--client"];
-    Ok(host.run("env", &command, VERSION_TIMEOUT)?.code == Some(0))
+    Ok(host.query("env", &command, VERSION_TIMEOUT)?.code == Some(0))
 }
 
 /// The releases of kubeadm and of the kubelet; `None` for one that is missing or names none.
@@ -83,7 +93,7 @@ pub fn has_kubectl(host: &Host) -> Result<bool, FileError> {
 /// The host can't be reached.
 pub fn versions(host: &Host) -> Result<[Option<KubernetesVersion>; 2], FileError> {
     let version = |command: &[&str]| {
-        let output = host.run("env", &[&[PATH], command].concat(), VERSION_TIMEOUT)?;
+        let output = host.query("env", &[&[PATH], command].concat(), VERSION_TIMEOUT)?;
         let mut words = output.text.split_whitespace();
         let found = words.find_map(|word| word.parse().ok());
         Ok::<_, FileError>(found.filter(|_| output.code == Some(0)))

@@ -22,6 +22,7 @@ pub mod metrics_file;
 pub mod named_paths;
 mod names;
 pub mod node;
+mod observation;
 pub mod operator_file;
 pub mod pairs;
 mod parallel;
@@ -58,6 +59,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use host::Host;
 pub use hosts::{Connector, Hosts};
+pub use observation::{ConnectionKey, Observation};
 pub use parallel::{join, parallel_map};
 pub use path::HostPath;
 

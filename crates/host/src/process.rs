@@ -29,10 +29,11 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::ioctl_fionbio;
 use rustix::process::{
     Pid, Resource, Rlimit, Signal, getppid, getrlimit, kill_process,
     set_parent_process_death_signal, setrlimit,
@@ -66,7 +67,7 @@ const TERM_GRACE: Duration = Duration::from_secs(5);
 const INTERRUPT_GRACE: Duration = Duration::from_millis(300);
 
 /// The exit code and output of a program.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct CapturedOutput {
     /// Its exit code; `None` if it was killed by a signal or timed out.
     pub code: Option<i32>,
@@ -195,46 +196,42 @@ pub(crate) fn run_streaming(
     let writer = File::from(std::os::fd::OwnedFd::from(writer));
     let mut child = SupervisedChild::start(program, &args, Path::new("/"), &writer)?;
     drop(writer);
-    let (lines, begin, mut code) = (read_lines(reader), Instant::now(), None);
+    ioctl_fionbio(&reader, true).map_err(|error| failed("run", program)(error.into()))?;
+    let (mut output, mut partial) = (BufReader::new(reader), Vec::new());
+    let (begin, mut code) = (Instant::now(), None);
     loop {
         interrupt::check().map_err(failed("run", program))?;
-        let line = lines.recv_timeout(interrupt::INTERVAL);
-        // A process that the program has left behind may hold the pipe open.
+        // Very long lines are split.
+        let room = MAX_OUTPUT_BYTES - partial.len() as u64;
+        let read = (&mut output).take(room).read_until(b'\n', &mut partial);
+        // After the exit, all that the program has written is in the pipe. A process that it has left
+        // behind may hold the pipe open, so its end is not awaited.
+        let is_complete = !partial.is_empty() && (read.is_ok() || code.is_some());
+        let line = is_complete.then(|| String::from_utf8_lossy_owned(std::mem::take(&mut partial)));
         match (&line, code) {
-            (Ok(_), _) => {}
-            (Err(_), Some(code)) => return Ok(code),
-            (Err(error), None) => {
-                code = child
-                    .try_wait()
-                    .map_err(failed("run", program))?
-                    .map(|it| it.code());
-                if code.is_none() && *error == RecvTimeoutError::Disconnected {
+            (Some(_), _) => {}
+            (None, Some(code)) => return Ok(code),
+            (None, None) => {
+                if read.is_ok() {
                     thread::sleep(Duration::from_millis(1));
+                } else {
+                    wait_for_output(output.get_ref());
                 }
+                let status = child.try_wait().map_err(failed("run", program))?;
+                code = status.map(|it| it.code());
             }
         }
-        if !keep_going(line.ok().as_deref()) || begin.elapsed() > timeout {
+        if !keep_going(line.as_deref()) || begin.elapsed() > timeout {
             return Ok(code.flatten());
         }
     }
 }
 
-/// Reads on a thread, because a blocked read can't be interrupted. Very long lines are split.
-fn read_lines(reader: impl Read + Send + 'static) -> mpsc::Receiver<String> {
-    let (sender, receiver) = mpsc::sync_channel(64);
-    thread::spawn(move || {
-        let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
-        while let Ok(1..) = (&mut reader)
-            .take(MAX_OUTPUT_BYTES)
-            .read_until(b'\n', &mut line)
-            && sender
-                .send(String::from_utf8_lossy(&line).into_owned())
-                .is_ok()
-        {
-            line.clear();
-        }
-    });
-    receiver
+/// Returns when there is something to read, or when it is time to check for an interruption.
+fn wait_for_output(pipe: &io::PipeReader) {
+    let interval = Timespec::try_from(interrupt::INTERVAL).unwrap_or_default();
+    // The next read reports a failure.
+    let _ = poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&interval));
 }
 
 /// The output of a program that may have prompted on the terminal.

@@ -1,18 +1,18 @@
 //! Runs a program on a host: with a list of arguments, no shell, an empty environment and a time
 //! limit. It is killed if the call is cancelled or the connection ends.
 
-use std::env;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use std::{env, fmt};
 
 use serde::{Deserialize, Serialize};
 
 use crate::files::{FileError, failed};
 use crate::host::Host;
 use crate::process::{self, CapturedOutput};
-use crate::remote::{Job, JobResult, RemoteFileError, decode, encode};
+use crate::remote::{Job, JobResult, RemoteFileError, Request, decode, encode};
 
 /// Name of the agent job that runs a program.
 pub(crate) const JOB: &str = "run";
@@ -20,8 +20,8 @@ pub(crate) const JOB: &str = "run";
 /// Directories of administration programs; the `PATH` of an ssh login may lack them.
 const ADMIN_PATH: &str = ":/usr/sbin:/sbin:/usr/bin:/bin";
 
-#[derive(Serialize, Deserialize)]
-struct RunRequest {
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RunRequest {
     program: String,
     args: Vec<String>,
     timeout: Duration,
@@ -41,11 +41,7 @@ impl Host {
         timeout: Duration,
         on_line: &mut dyn FnMut(&str) -> bool,
     ) -> Result<Option<i32>, FileError> {
-        let request = RunRequest {
-            program: program.to_owned(),
-            args: args.iter().map(ToString::to_string).collect(),
-            timeout,
-        };
+        let request = RunRequest::new(program, args, timeout);
         match self {
             Self::Local => request.run(&mut |line| line.is_none_or(&mut *on_line)),
             Self::Mounted(root) => {
@@ -53,13 +49,14 @@ impl Host {
                 Err(failed("run a program on", root)(why))
             }
             Self::Ssh(remote) => {
-                tracing::info!("{}: {program} {}", remote.name(), args.join(" "));
+                tracing::info!("{}: {request}", remote.name());
                 let mut is_wanted = true;
                 let result = remote.run_job(JOB, encode(&request), &[], &mut |line| {
                     // Lines that were under way arrive after the cancellation.
                     is_wanted = is_wanted && line.is_none_or(|line| on_line(&line));
                     is_wanted
                 });
+                remote.note_change();
                 Ok(remote.response(result)?.0)
             }
         }
@@ -83,18 +80,22 @@ impl Host {
         }
     }
 
-    /// As [`Host::run`], for a program that must succeed. Returns its output.
+    /// As [`Host::run`], for a program that changes nothing and ends soon. An observation runs it
+    /// only once, and a lost connection does not end it.
     ///
     /// # Errors
-    /// As there; or the program failed or timed out.
-    pub(crate) fn run_checked(
+    /// As there.
+    pub fn query(
         &self,
         program: &str,
         args: &[&str],
         timeout: Duration,
-    ) -> Result<String, FileError> {
-        let output = self.run(program, args, timeout)?;
-        output.checked(program, args, timeout)
+    ) -> Result<CapturedOutput, FileError> {
+        let Self::Ssh(remote) = self else {
+            return self.run(program, args, timeout);
+        };
+        let request = Request::Query(RunRequest::new(program, args, timeout));
+        Ok(remote.request(&request, &[])?.0)
     }
 }
 
@@ -117,7 +118,25 @@ impl CapturedOutput {
     }
 }
 
+impl fmt::Display for RunRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.program, self.args.join(" "))
+    }
+}
+
 impl RunRequest {
+    fn new(program: &str, args: &[&str], timeout: Duration) -> Self {
+        Self {
+            program: program.to_owned(),
+            args: args.iter().map(ToString::to_string).collect(),
+            timeout,
+        }
+    }
+
+    pub(crate) fn capture(&self) -> Result<CapturedOutput, FileError> {
+        CapturedOutput::of(|on_line| self.run(&mut |line| line.is_none_or(&mut *on_line)))
+    }
+
     fn run(
         &self,
         keep_going: &mut dyn FnMut(Option<&str>) -> bool,

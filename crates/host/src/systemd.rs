@@ -71,7 +71,7 @@ pub fn is_enabled_and_active(host: &Host, target: &str, unit: &str) -> Result<bo
 /// # Errors
 /// `systemctl` can't be run.
 pub fn is_active(host: &Host, unit: &str) -> Result<bool, FileError> {
-    let output = host.run("systemctl", &["is-active", "--quiet", unit], TIMEOUT)?;
+    let output = host.query("systemctl", &["is-active", "--quiet", unit], TIMEOUT)?;
     Ok(output.code == Some(0))
 }
 
@@ -81,7 +81,7 @@ pub fn is_active(host: &Host, unit: &str) -> Result<bool, FileError> {
 /// # Errors
 /// `systemctl` can't be run.
 pub fn is_stopped(host: &Host, unit: &str) -> Result<bool, FileError> {
-    let output = host.run("systemctl", &["is-active", unit], TIMEOUT)?;
+    let output = host.query("systemctl", &["is-active", unit], TIMEOUT)?;
     Ok(matches!(output.text.trim(), "inactive" | "failed"))
 }
 
@@ -95,8 +95,13 @@ pub fn unit_state(host: &Host, unit: &str) -> Result<UnitState, FileError> {
         "--property=ActiveState,SubState,Result,Job,NRestarts",
         unit,
     ];
-    let text = host.run_checked("systemctl", &args, READ_TIMEOUT)?;
+    let text = read(host, "systemctl", &args)?;
     Ok(parse_state(&text))
+}
+
+fn read(host: &Host, program: &str, args: &[&str]) -> Result<String, FileError> {
+    let output = host.query(program, args, READ_TIMEOUT)?;
+    output.checked(program, args, READ_TIMEOUT)
 }
 
 fn parse_state(text: &str) -> UnitState {
@@ -131,7 +136,7 @@ pub fn loaded_units(host: &Host, names: &[&str]) -> Result<Vec<LoadedUnit>, File
     let properties = "--property=Id,LoadState,ActiveState,SubState,Result,Job,NRestarts,\
                       UnitFileState,WantedBy,RequiredBy,FreezerState";
     let args = [&["show", properties], names].concat();
-    let text = host.run_checked("systemctl", &args, READ_TIMEOUT)?;
+    let text = read(host, "systemctl", &args)?;
     Ok(text.split("\n\n").filter_map(parse_loaded).collect())
 }
 
@@ -157,7 +162,7 @@ fn parse_loaded(text: &str) -> Option<LoadedUnit> {
 /// `systemctl` can't be run, or fails.
 pub fn property(host: &Host, unit: &str, names: &str) -> Result<Vec<String>, FileError> {
     let args = ["show", "--value", "--property", names, unit];
-    let text = host.run_checked("systemctl", &args, READ_TIMEOUT)?;
+    let text = read(host, "systemctl", &args)?;
     Ok(text.split_whitespace().map(str::to_owned).collect())
 }
 
@@ -193,7 +198,7 @@ fn journal_since(host: &Host, unit: &str, since: &str) -> Result<String, FileErr
         "--output=cat",
         "--no-pager",
     ];
-    Ok(host.run("journalctl", &args, READ_TIMEOUT)?.text)
+    Ok(host.query("journalctl", &args, READ_TIMEOUT)?.text)
 }
 
 /// Returns the last lines that a unit has logged in the past `seconds`.
@@ -203,7 +208,7 @@ fn journal_since(host: &Host, unit: &str, since: &str) -> Result<String, FileErr
 pub fn recent_log(host: &Host, unit: &str, seconds: u64) -> Result<String, FileError> {
     let (unit, since) = (format!("--unit={unit}"), format!("--since=-{seconds}s"));
     let args = ["--quiet", "--output=cat", &unit, &since];
-    let text = host.run_checked("journalctl", &args, READ_TIMEOUT)?;
+    let text = read(host, "journalctl", &args)?;
     let lines: Vec<_> = text.lines().filter(|it| !it.trim().is_empty()).collect();
     Ok(lines[lines.len().saturating_sub(8)..].join("\n"))
 }

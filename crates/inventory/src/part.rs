@@ -5,7 +5,7 @@
 
 /// A group of facts that are collected together. Each costs requests, so a command names those that
 /// it needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Part {
     /// The member list, and what each member answers.
     Etcd,

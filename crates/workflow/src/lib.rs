@@ -3,6 +3,7 @@
 //! Invariant: this crate connects the libraries to each other and to the disk; it prints nothing.
 //! Its folders don't depend on each other in a cycle, which `tests/source_rules` checks.
 
+pub mod agent;
 pub mod apiserver;
 pub mod apply;
 pub mod bundle;
@@ -34,6 +35,6 @@ pub mod ssh;
 
 pub use documents::write_documents;
 pub use etcdha_model::Refusal;
-pub use hosts::cluster::Cluster;
+pub use hosts::cluster::{Cluster, Logins};
 pub use issuing_error::IssuingError;
 pub use observe_error::ObserveError;

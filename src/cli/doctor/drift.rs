@@ -7,6 +7,7 @@ use etcdha_inventory::{Fact, Inventory};
 use etcdha_planner::commands::apply::drift::{completed, has_new_member};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::apply::compare_with_file;
+use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
 use super::{ExamineArgs, connected};
@@ -27,7 +28,9 @@ pub(super) fn collect_with_plan(args: &ExamineArgs, session: &Session) -> Outcom
     let collected = args.collect_while(&spec, session, true, &mut |so_far| {
         // The check of a new member's host would find its ports taken.
         if !has_new_member(so_far) {
-            early = Some(block_in_place(|| plan(so_far, &args.etcd, session)));
+            // In the collector's runtime, it can use the collector's connections.
+            let planning = plan(so_far, &args.etcd, session);
+            early = Some(block_in_place(|| Handle::current().block_on(planning)));
         }
     });
     let mut inventory = collected?.inventory;
@@ -39,7 +42,7 @@ pub(super) fn collect_with_plan(args: &ExamineArgs, session: &Session) -> Outcom
 }
 
 pub(super) fn add(inventory: &mut Inventory, etcd: &EtcdArgs, session: &Session) -> Outcome<()> {
-    let planned = plan(inventory, etcd, session)?;
+    let planned = block_on(plan(inventory, etcd, session))??;
     complete(inventory, planned);
     Ok(())
 }
@@ -51,12 +54,12 @@ fn complete(inventory: &mut Inventory, planned: Option<Drift>) {
 }
 
 /// Returns `None` for a declaration that was read from this host, which has nothing to be compared with.
-fn plan(inventory: &Inventory, etcd: &EtcdArgs, session: &Session) -> Outcome<Option<Drift>> {
+async fn plan(inventory: &Inventory, etcd: &EtcdArgs, session: &Session) -> Outcome<Option<Drift>> {
     let Some((file, declared)) = cluster_source::read(session)?.zip(inventory.declared.clone())
     else {
         return Ok(None);
     };
     let spec = Cluster::new(declared, session.hosts()).for_inspection();
     let request = apply::default_request(spec, &file.path, etcd, WAIT, session)?;
-    block_on(compare_with_file(request, inventory)).map(Some)
+    Ok(Some(Box::pin(compare_with_file(request, inventory)).await))
 }

@@ -18,8 +18,10 @@ use etcdha_model::{Sha256, hex, shell_word};
 use etcdha_planner::examine::doctor::{Examination, html};
 use etcdha_planner::findings::{Danger, Finding, FindingId, Nature, grouped};
 use etcdha_workflow::Cluster;
+use etcdha_workflow::Logins;
 use etcdha_workflow::collect::{Collection, Purpose, Sources, collect_while};
 use etcdha_workflow::hosts::etcd_access::cluster_access;
+use etcdha_workflow::hosts::survey::Survey;
 use serde::Serialize;
 
 use self::fix::FixArgs;
@@ -128,13 +130,19 @@ impl ExamineArgs {
         meanwhile: &mut dyn FnMut(&Inventory),
     ) -> Result<Collection, CliError> {
         let spec = spec.for_inspection();
+        let drill_metrics = std::path::absolute(&self.drill_metrics)?;
+        let survey = Survey {
+            parts: Examination::needs(),
+            drill_metrics: Some(drill_metrics.clone()),
+            plans_apply: slow_probes,
+        };
+        let _observation = survey.begin_on_all_hosts(&spec);
         let request = etcd::request(&self.etcd, Some(&spec))?;
         let timeout = request.timeout;
         // Missing certificates are a finding, and keep nothing else from being checked.
         let access = cluster_access(request, Some(&spec)).map_err(|error| error.to_string());
         let home = std::env::var_os("HOME").map(PathBuf::from);
         let home_kubeconfig = home.map(|home| home.join(".kube/config"));
-        let drill_metrics = std::path::absolute(&self.drill_metrics)?;
         let sources = Sources {
             access: access.as_ref().map_err(String::as_str),
             run: Some(&session.run),
@@ -144,7 +152,7 @@ impl ExamineArgs {
             slow_probes,
             ..Sources::without_etcd(Purpose::Report, Some(&spec), timeout)
         };
-        block_on(async { collect_while(sources, &Examination::needs(), meanwhile) })
+        block_on(async { collect_while(sources, &survey.parts, meanwhile) })
     }
 
     pub(super) fn examine(&self, inventory: &Inventory) -> Result<Examination, CliError> {
@@ -157,7 +165,8 @@ impl ExamineArgs {
 }
 
 fn connected(session: &Session) -> Result<Cluster, CliError> {
-    cluster_source::load_or_read_host(session, ThisHost::AnyMember)
+    let spec = cluster_source::file_or_this_host(session, ThisHost::AnyMember)?;
+    Ok(cluster_source::connect_with(spec, session, Logins::All))
 }
 
 fn save_again_advice() -> String {

@@ -6,6 +6,7 @@ use etcdha_model::{
     ClusterSpec, Endpoint, MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination,
     is_ssh_destination,
 };
+use etcdha_workflow::Logins;
 use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::node::clean::Prepared;
 use etcdha_workflow::receipts::removals::read_removals;
@@ -149,9 +150,12 @@ fn fetch_receipts(
 ) -> Result<Vec<String>, CliError> {
     let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
     let fetch = || {
-        session
-            .run
-            .attach(&Cluster::connect(spec.clone(), ssh, hosts.clone()));
+        session.run.attach(&Cluster::connect(
+            spec.clone(),
+            ssh,
+            hosts.clone(),
+            Logins::Servers,
+        ));
         session
             .run
             .fetch_all_receipts()

@@ -79,7 +79,7 @@ pub(super) fn run(args: &NodeArgs, session: &Session, output: &Output) -> Outcom
         NodeCommand::Repair(args) => return repair::run(args, session, output),
         NodeCommand::Clean(args) => return clean::run(args, session, output),
         NodeCommand::Packages(args) => return packages::run(args, session, output),
-        NodeCommand::Serve => node::serve::serve().map_err(CliError::from)?,
+        NodeCommand::Serve => etcdha_workflow::agent::serve().map_err(CliError::from)?,
         NodeCommand::Arrived { proof } => {
             ssh::verify_upload(proof).map_err(CliError::from)?;
         }

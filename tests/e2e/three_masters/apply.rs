@@ -44,6 +44,7 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     assert_eq!(outside_leader_moves(&verified.failed, m1).unwrap(), []);
     is_complete(masters);
     a_discovered_file_has_nothing_to_do(masters);
+    the_survey_covers_nearly_all_reads(masters);
     assert_eq!(container_of(masters, "m2", "before").unwrap(), pod);
     assert_eq!(read(w1, TEMPLATE), read(w1, "/etc/hosts"));
 
@@ -96,6 +97,21 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
             .path("/etc/kubernetes/kubelet.conf")
             .exists()
     );
+}
+
+/// Each read that a survey misses costs a round trip, and `-v` shows it. There are hundreds in all.
+fn the_survey_covers_nearly_all_reads(masters: &Masters) {
+    for line in ["status -v", "doctor -v", "apply --dry-run -v"] {
+        let log = etcdha_testbed::capture(&mut masters.etcdha(&words(line)))
+            .unwrap()
+            .stderr;
+        for host in ["m2", "w1"] {
+            let starts = ["read", "look at", "list"].map(|verb| format!("{host}: {verb} "));
+            let is_read = |line: &&str| starts.iter().any(|start| line.contains(start));
+            let reads = Vec::from_iter(log.lines().filter(is_read));
+            assert!((1..=20).contains(&reads.len()), "{line}: {reads:#?}");
+        }
+    }
 }
 
 #[test]

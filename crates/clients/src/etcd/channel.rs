@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use etcdha_host::Hosts;
 use etcdha_host::dial::{Reading, Stream, dial_tls, dial_with};
+use etcdha_host::{ConnectionKey, Hosts};
 use etcdha_model::etcd::{ClusterError, NO_CLIENT_CERTIFICATE, Rejection, TLS_ALERT};
 use etcdha_model::{ClientUrl, EtcdUrl, Host, Scheme};
 use hyper_util::rt::TokioIo;
@@ -35,11 +35,26 @@ const TOKEN: &str = "token";
 /// How long a member may take to reject a client certificate.
 const ALERT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Connects and completes the TLS handshake, so that a rejected certificate is reported as such.
+/// Connects and completes the TLS handshake, so that a rejected certificate is reported as such. All
+/// calls of an observation share one connection.
 ///
 /// # Errors
 /// [`ClusterError::Connect`] with the innermost reason.
 pub(super) async fn connect(
+    endpoint: &ClientUrl,
+    access: &ClusterAccess,
+    reading: Reading,
+) -> Result<Channel, ClusterError> {
+    let key = ConnectionKey::new(endpoint, access.tls.as_ref().map(Into::into).as_ref());
+    let channel = match access.hosts.take_connection(&key) {
+        Some(channel) => channel,
+        None => connect_anew(endpoint, access, reading).await?,
+    };
+    access.hosts.keep_connection(key, channel.clone());
+    Ok(channel)
+}
+
+async fn connect_anew(
     endpoint: &ClientUrl,
     access: &ClusterAccess,
     reading: Reading,

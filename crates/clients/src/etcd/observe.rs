@@ -77,7 +77,7 @@ pub async fn observe_all_settled(
         if is_settled || begin.elapsed() >= ELECTION {
             return Ok(view);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pause(access).await;
     }
 }
 
@@ -104,8 +104,14 @@ async fn observe_confirmed(
     if !view.members.iter().any(MemberView::disagrees) {
         return Ok(view);
     }
-    tokio::time::sleep(POLL_INTERVAL).await;
+    pause(access).await;
     Box::pin(observe_with(access, endpoint_choice, restored)).await
+}
+
+/// Waits while the cluster changes. Its hosts may change with it.
+async fn pause(access: &ClusterAccess) {
+    tokio::time::sleep(POLL_INTERVAL).await;
+    access.hosts.forget_answers();
 }
 
 /// The endpoints at which members are queried.

@@ -17,10 +17,10 @@ use tokio::time::timeout;
 use zeroize::Zeroizing;
 
 use super::connection::{Connection, root_cause};
-use crate::Hosts;
 use crate::client_key::{ClientIdentity, KeyFile};
-use crate::dial::{Stream, dial, dial_tls};
+use crate::dial::{dial, dial_tls};
 use crate::tls_probe::insecure_config;
+use crate::{ConnectionKey, Hosts};
 
 /// Size limit for a response body. Health responses have a few hundred bytes, small Kubernetes
 /// objects a few thousand.
@@ -184,8 +184,11 @@ pub async fn send(
     tls: Option<&HttpTls<'_>>,
     time_limit: Duration,
 ) -> Result<HttpResponse, HttpError> {
+    // A write must not be repeated after a kept connection has turned out to be closed.
+    let key = (request.method == Method::GET && hosts.keeps_connections())
+        .then(|| ConnectionKey::new(url, tls));
     let tls = tls.map_or_else(|| Err("no CA to verify it with".to_owned()), config);
-    send_with(hosts, url, request, tls, time_limit).await
+    send_with(hosts, url, request, tls, key, time_limit).await
 }
 
 /// Sends a `GET` request without credentials, and accepts any certificate. This is for the health
@@ -218,18 +221,33 @@ pub async fn send_unverified(
     if let (Ok(config), Some(identity)) = (&mut tls, identity) {
         config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity.0));
     }
-    send_with(hosts, url, request, tls, time_limit).await
+    send_with(hosts, url, request, tls, None, time_limit).await
 }
 
-/// Sends a request. An error in `tls` counts only if the URL needs TLS.
+/// Sends a request. An error in `tls` counts only if the URL needs TLS. With a `key`, the
+/// connection is shared with the other requests of an observation.
 async fn send_with(
     hosts: &Hosts,
     url: &EtcdUrl,
     request: &HttpRequest<'_>,
     tls: Result<ClientConfig, String>,
+    key: Option<ConnectionKey>,
     time_limit: Duration,
 ) -> Result<HttpResponse, HttpError> {
+    let send_over = async |mut connection| {
+        let response = exchange(&mut connection, request, key.is_some()).await?;
+        if let Some(key) = key.clone() {
+            hosts.keep_connection(key, connection);
+        }
+        Ok(response)
+    };
     let sending = async {
+        let kept = key.as_ref().filter(|_| tls.is_ok());
+        if let Some(connection) = kept.and_then(|key| hosts.take_connection(key))
+            && let Ok(response) = send_over(connection).await
+        {
+            return Ok(response);
+        }
         let stream = match url.scheme {
             Scheme::Http => dial(hosts, &url.host, url.port).await,
             Scheme::Https => {
@@ -238,7 +256,8 @@ async fn send_with(
             }
         };
         let stream = stream.map_err(|error| Failure::connecting(&error))?;
-        let response = exchange(stream, url, request).await;
+        let connection = Connection::over(stream, format!("{}:{}", url.host, url.port)).await;
+        let response = send_over(connection.map_err(Failure::exchanging)?).await;
         response.map_err(Failure::exchanging)
     };
     let response = timeout(time_limit, sending).await.unwrap_or_else(|_| {
@@ -282,15 +301,16 @@ pub fn config(tls: &HttpTls<'_>) -> Result<ClientConfig, String> {
 }
 
 async fn exchange(
-    stream: Stream,
-    url: &EtcdUrl,
+    connection: &mut Connection,
     request: &HttpRequest<'_>,
+    stays_open: bool,
 ) -> Result<HttpResponse, String> {
-    let mut connection = Connection::over(stream, format!("{}:{}", url.host, url.port)).await?;
     let mut head = hyper::Request::builder()
         .method(request.method.clone())
-        .uri(request.path)
-        .header(header::CONNECTION, "close");
+        .uri(request.path);
+    if !stays_open {
+        head = head.header(header::CONNECTION, "close");
+    }
     if let Some(token) = request.token {
         let bearer = Zeroizing::new(format!("Bearer {}", token.as_str()));
         head = head.header(header::AUTHORIZATION, bearer.as_str());

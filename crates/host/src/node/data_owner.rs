@@ -6,12 +6,15 @@ use etcdha_formats::datadir::DATABASE;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::datadir::schema::{BucketName, MemberJson};
 use etcdha_model::MemberId;
+use serde::{Deserialize, Serialize};
 
-use super::{HostFile, Node};
+use super::{HostFile, Node, managed};
+use crate::HostPath;
 use crate::files::FileError;
+use crate::remote::Request;
 
 /// A member as recorded in its own database.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataOwner {
     /// Its name; empty if it has never started.
     pub name: String,
@@ -26,11 +29,17 @@ impl Node {
     /// # Errors
     /// The connection was lost.
     pub fn data_owner(&self, data_dir: &Path) -> Result<Option<DataOwner>, FileError> {
-        HostFile::parse(&self.path(data_dir.join(DATABASE)), |database| {
-            let (member_id, _) = self.log_identity(&data_dir.join("member/wal")).ok()??;
-            DataOwner::find(database, member_id)
-        })
+        data_owner_in(&self.path(data_dir))
     }
+}
+
+pub(crate) fn data_owner_in(data_dir: &HostPath) -> Result<Option<DataOwner>, FileError> {
+    data_dir.dispatch(Request::DataOwner, |_| {
+        HostFile::parse(&data_dir.join(DATABASE), |database| {
+            let log = managed::identity(&data_dir.join("member/wal")).ok()??;
+            DataOwner::find(database, MemberId(log.member_id))
+        })
+    })
 }
 
 impl DataOwner {

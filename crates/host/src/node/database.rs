@@ -8,6 +8,7 @@ use etcdha_formats::snapshot::{StoredCluster, StoredKubernetes};
 
 use super::{HostFile, Node};
 use crate::files::{self, FileError};
+use crate::remote::Request;
 use crate::{HostPath, stat};
 
 /// A database that is being written may reuse a page between two reads.
@@ -20,12 +21,17 @@ impl Node {
     /// # Errors
     /// The host can't be reached.
     pub fn stored_cluster(&self, database: &Path) -> Result<Option<StoredCluster>, FileError> {
-        let path = self.path(database);
-        if !stat::is_file(&path)? {
+        stored_cluster_in(&self.path(database))
+    }
+}
+
+pub(crate) fn stored_cluster_in(path: &HostPath) -> Result<Option<StoredCluster>, FileError> {
+    path.dispatch(Request::StoredCluster, |_| {
+        if !stat::is_file(path)? {
             return Ok(None);
         }
-        read_database(&path, |image| StoredCluster::read(image).ok())
-    }
+        read_database(path, |image| StoredCluster::read(image).ok())
+    })
 }
 
 /// Returns the members that a database lists, or `None` if it is missing or damaged. This works while

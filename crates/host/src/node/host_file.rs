@@ -37,9 +37,11 @@ impl HostFile {
     /// # Errors
     /// It does not exist, is not a regular file, or can't be read.
     pub fn open(path: &HostPath) -> Result<Self, FileError> {
-        if path.remote().is_none() {
+        let Some((host, _)) = path.remote() else {
             return files::open_regular(path).map(Self::Local);
-        }
+        };
+        // An earlier size or first block would not fit the blocks that are read now.
+        host.forget_answers();
         Ok(Self::Remote {
             path: path.to_owned(),
             size: stat::require(path)?.size,

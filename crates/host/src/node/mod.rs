@@ -13,6 +13,8 @@ mod user_path;
 mod v2_keys;
 
 pub use account::find_account;
+pub(crate) use data_owner::data_owner_in;
+pub(crate) use database::stored_cluster_in;
 pub use database::{find_damage, members_in, read_stored_kubernetes};
 pub use host_file::HostFile;
 pub use managed::{ClientWrites, Node, backup_name, read_client_writes, receipts_on};

@@ -38,7 +38,7 @@ pub struct Job<'a> {
     /// Further bytes as they arrive; closed when the job is cancelled.
     pub(super) more: Receiver<Vec<u8>>,
     /// The private keys that the client knows by placeholders.
-    pub keys: &'a KeyStore,
+    pub keys: &'a Arc<KeyStore>,
     pub report_progress: &'a dyn Fn(Payload),
     /// Streams bytes to the client before the job ends.
     pub(super) send_bytes: &'a dyn Fn(&[u8]),
@@ -78,7 +78,7 @@ pub fn serve(
     let (to, running, is_over) = (Mutex::new(to), Running::default(), AtomicBool::new(false));
     // A failed send means that the client has gone.
     let reply = |message: &AgentMessage, bytes: &[u8]| send(&mut *locked(&to), message, bytes);
-    let keys = KeyStore::default();
+    let keys = Arc::new(KeyStore::default());
     thread::scope(|scope| {
         let heartbeat = scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) && reply(&AgentMessage::Heartbeat, &[]).is_ok() {
@@ -193,7 +193,7 @@ fn run_job(
     result.map(|response| (response, Vec::new()))
 }
 
-fn run_request(
+pub(super) fn run_request(
     keys: &KeyStore,
     request: &str,
     bytes: Vec<u8>,

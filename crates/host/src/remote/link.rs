@@ -123,6 +123,7 @@ impl Link {
 
     /// Runs a job on the agent and waits for its result. `keep_going` receives progress reports and
     /// cancels the job by returning `false`; the agent then rolls it back before this returns.
+    /// Bytes that the job streams are returned in front of those of its result.
     pub(crate) fn run_job(
         &self,
         job: &str,
@@ -132,6 +133,7 @@ impl Link {
     ) -> Result<(Payload, Vec<u8>), RpcError> {
         let (id, events) = self.begin_job(job, request, bytes)?;
         let (mut is_wanted, mut interrupted) = (true, None);
+        let mut streamed = Vec::new();
         loop {
             if interrupt::is_requested()
                 && interrupted.get_or_insert_with(Instant::now).elapsed() > CANCEL_GRACE
@@ -149,9 +151,17 @@ impl Link {
                 }
             };
             let keep_going = match event {
-                Event::Ended(ended) => return ended.map_err(RpcError::Failed),
+                Event::Ended(Err(error)) => return Err(RpcError::Failed(error)),
+                Event::Ended(Ok((response, mut bytes))) => {
+                    bytes.splice(..0, streamed);
+                    return Ok((response, bytes));
+                }
                 Event::Progress(it) => keep_going(Some(it)),
-                Event::Heartbeat | Event::Bytes(_) => keep_going(None),
+                Event::Bytes(bytes) => {
+                    streamed.extend(bytes);
+                    keep_going(None)
+                }
+                Event::Heartbeat => keep_going(None),
             };
             if is_wanted && (!keep_going || interrupted.is_some()) {
                 is_wanted = false;

@@ -2,19 +2,20 @@
 //! agent, which calls the same function of this crate.
 //!
 //! So observing and steps need no remote variant, and `tests.rs` shows that they can't tell the
-//! difference. The price is one round trip for each call, which is why hosts are observed in
-//! parallel.
+//! difference. Each call costs a round trip, except the reads of an observation (`answers.rs`).
 //!
 //! The agent holds the cluster's lock, and exits when its connection closes or is idle. Its timeout
 //! is shorter than the client's, so a host that was frozen executes no outdated request.
 
 mod agent;
+mod answers;
 mod cipher;
 mod failure;
 mod heartbeat;
 pub mod keys;
 mod link;
 mod request;
+pub mod survey;
 #[cfg(test)]
 mod tests;
 mod tunnel;
@@ -39,6 +40,8 @@ pub(crate) use request::{PairHeader, Request};
 use serde::de::DeserializeOwned;
 pub use wire::{PROTOCOL, Payload, decode, encode};
 
+use self::answers::{Answers, Response};
+use self::request::Effect;
 use super::files::FileError;
 use super::{interrupt, locked};
 
@@ -76,6 +79,10 @@ pub struct RemoteHost {
     /// True once another run has held a resource of this one.
     has_lost_lock: AtomicBool,
     reconnect: Option<Reconnect>,
+    /// What it has answered, during an observation.
+    answers: Mutex<Option<Arc<Answers>>>,
+    /// Set in the agent, for the host that it surveys.
+    in_process: Option<survey::InProcess>,
 }
 
 struct Connection {
@@ -145,7 +152,15 @@ impl RemoteHost {
         link: Result<Link, LoginError>,
         reconnect: Option<Reconnect>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new(Self::with_link(target, link, reconnect))
+    }
+
+    fn with_link(
+        target: Target,
+        link: Result<Link, LoginError>,
+        reconnect: Option<Reconnect>,
+    ) -> Self {
+        Self {
             target,
             login_error: link.as_ref().err().cloned(),
             is_disconnected: AtomicBool::new(link.is_err()),
@@ -156,21 +171,26 @@ impl RemoteHost {
                 last_failure: None,
             }),
             reconnect,
-        })
+            answers: Mutex::default(),
+            in_process: None,
+        }
     }
 
     /// A host that this command does not log in to.
     pub(crate) fn not_connected(name: &str) -> Arc<Self> {
+        let fix = format!("name {name} in the cluster file, with ssh:");
+        let what = "this command has no ssh connection to it";
+        Arc::new(Self::without_link(name, what, fix))
+    }
+
+    fn without_link(name: &str, what: &str, fix: String) -> Self {
         let target = Target {
             name: name.to_owned(),
             destination: name.to_owned(),
             servers: Vec::new(),
         };
-        let error = LoginError {
-            what: "this command has no ssh connection to it".to_owned(),
-            fix: format!("name {name} in the cluster file, with ssh:"),
-        };
-        Self::new(target, Err(error), None)
+        let what = what.to_owned();
+        Self::with_link(target, Err(LoginError { what, fix }), None)
     }
 
     fn connection(&self) -> MutexGuard<'_, Connection> {
@@ -186,13 +206,69 @@ impl RemoteHost {
         request: &Request,
         bytes: &[u8],
     ) -> Result<(T, Vec<u8>), FileError> {
-        tracing::info!("{}: {}", self.name(), request.describe());
-        let send = || self.run_job(agent::FILES_JOB, encode(request), bytes, &mut |_| true);
-        let result = match send() {
-            Err(RpcError::Lost(_)) if request.is_idempotent() => send(),
-            result => result,
+        let encoded = encode(request);
+        let send = || {
+            tracing::info!("{}: {}", self.name(), request.describe());
+            let send = || self.run_job(agent::FILES_JOB, encoded.clone(), bytes, &mut |_| true);
+            match send() {
+                Err(RpcError::Lost(_)) if request.is_idempotent() => send(),
+                result => result,
+            }
         };
-        self.response(result)
+        let answers = locked(&self.answers).clone();
+        self.response(match (request.effect(), answers, &self.in_process) {
+            (Effect::Reads, Some(answers), None) => {
+                answers.ensure_surveyed(|survey| self.survey(&survey));
+                answers.get_or_send(&encoded, send)
+            }
+            (Effect::Reads, Some(answers), Some(agent)) if !agent.has_ended() => {
+                answers.get_or_send(&encoded, || agent.read(&encoded))
+            }
+            (Effect::Changes, ..) => {
+                let response = send();
+                self.note_change();
+                response
+            }
+            _ => send(),
+        })
+    }
+
+    fn survey(&self, request: &str) -> Response {
+        tracing::info!("{}: read its files, processes and services", self.name());
+        let request = encode(&(self.name(), request));
+        self.run_job(survey::JOB, request, &[], &mut |_| true)
+    }
+
+    /// Begins to keep the answers to reads. Returns false if it already does.
+    pub(crate) fn begin_observation(&self, survey: &str) -> bool {
+        let mut answers = locked(&self.answers);
+        let is_new = answers.is_none();
+        answers.get_or_insert_with(|| Arc::new(Answers::beginning_with(survey.to_owned())));
+        is_new
+    }
+
+    pub(crate) fn end_observation(&self) {
+        self.keep_answers_in(None);
+    }
+
+    fn keep_answers_in(&self, answers: Option<Arc<Answers>>) {
+        *locked(&self.answers) = answers;
+    }
+
+    /// See [`crate::Host::forget_answers`].
+    pub(crate) fn forget_answers(&self) {
+        match &self.in_process {
+            Some(agent) => agent.end(),
+            None => self.note_change(),
+        }
+    }
+
+    /// Forgets the answers after a call that may have changed the host. In a survey it has failed.
+    pub(crate) fn note_change(&self) {
+        let answers = locked(&self.answers).clone();
+        if let Some(answers) = answers.filter(|_| self.in_process.is_none()) {
+            answers.forget();
+        }
     }
 
     /// Decodes the result of a job whose error is a [`RemoteFileError`].

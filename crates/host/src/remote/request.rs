@@ -15,8 +15,8 @@ use crate::files::{self, FileError, failed};
 use crate::pairs::{self, Pair};
 use crate::walk::{self, WalkedFile};
 use crate::{
-    Host, bulk, data_search, kernel, named_paths, probe, processes, program, records, space,
-    staged_dir, stat, transfer, versions,
+    Host, bulk, data_search, kernel, named_paths, node, probe, processes, program, records, run,
+    space, staged_dir, stat, transfer, versions,
 };
 
 /// A request to an agent. Paths are absolute paths on its host.
@@ -61,6 +61,13 @@ pub(crate) enum Request {
     FrozenProcesses,
     /// [`processes::stop`].
     Stop(processes::Process, processes::Stop),
+
+    /// [`Host::query`].
+    Query(run::RunRequest),
+    /// [`node::data_owner_in`].
+    DataOwner(PathBuf),
+    /// [`node::stored_cluster_in`].
+    StoredCluster(PathBuf),
 
     /// [`records::digests`].
     Records(PathBuf),
@@ -150,7 +157,61 @@ pub(crate) struct PairHeader {
     pub cert: usize,
 }
 
+/// What a request does, as far as an observation is concerned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// It reads the host's state, so one answer serves the whole observation.
+    Reads,
+    /// It changes nothing, but each caller needs an answer of its own.
+    Tries,
+    /// It may change what was read.
+    Changes,
+}
+
 impl Request {
+    pub(super) fn effect(&self) -> Effect {
+        match self {
+            Self::Stat(_)
+            | Self::StatLink(_)
+            | Self::Read(_)
+            | Self::ReadPart(_, 0, _)
+            | Self::Walk(_)
+            | Self::WalkOne(_)
+            | Self::List(_)
+            | Self::ListWithSizes(_)
+            | Self::RequireDir(_)
+            | Self::Follow(_)
+            | Self::IsLocked(_)
+            | Self::ReplaceableByOthers(_)
+            | Self::Blocker(..)
+            | Self::IsSameMount(..)
+            | Self::FreeBytes(_)
+            | Self::IsReadOnly(_)
+            | Self::Processes(_)
+            | Self::FrozenProcesses
+            | Self::Query(_)
+            | Self::DataOwner(_)
+            | Self::StoredCluster(_)
+            | Self::NamedPaths(_)
+            | Self::DataDirectories(_)
+            | Self::Digest(_)
+            | Self::Version(_)
+            | Self::IsPairInterrupted(..) => Effect::Reads,
+            Self::ReadPart(..)
+            | Self::Records(_)
+            | Self::Clock
+            | Self::Probe(_)
+            | Self::CanListen(_)
+            | Self::SourceAddress(_)
+            | Self::ConnectFromPods(_)
+            | Self::Sign(..)
+            | Self::Recipient
+            | Self::ReadEncrypted(..)
+            | Self::Encrypt(..) => Effect::Tries,
+            _ => Effect::Changes,
+        }
+    }
+
     /// Describes it for the log. Contents travel beside the request, so none can appear here.
     pub(super) fn describe(&self) -> String {
         let (verb, path) = match self {
@@ -172,7 +233,9 @@ impl Request {
             }
             Self::Sysctl(setting, value) => return format!("set {setting} to {value}"),
             Self::Stop(process, stop) => return format!("{stop:?} process {}", process.pid),
+            Self::Query(program) => return program.to_string(),
             Self::Read(path) | Self::ReadPart(path, ..) => ("read", path),
+            Self::DataOwner(path) | Self::StoredCluster(path) => ("read", path),
             Self::Stat(path) | Self::StatLink(path) => ("look at", path),
             Self::List(path)
             | Self::ListWithSizes(path)
@@ -241,6 +304,9 @@ impl Request {
             Self::FrozenProcesses => encode(&processes::frozen(&Host::Local)?),
             Self::Stop(process, stop) => encode(&processes::stop(&Host::Local, &process, stop)?),
             Self::Sysctl(setting, value) => encode(&kernel::set(&setting, &value)?),
+            Self::Query(program) => encode(&program.capture()?),
+            Self::DataOwner(path) => encode(&node::data_owner_in(&path.into())?),
+            Self::StoredCluster(path) => encode(&node::stored_cluster_in(&path.into())?),
             Self::Clock => encode(&SystemTime::now()),
             Self::Probe(probe_request) => encode(&probe::run_local(&probe_request)),
             Self::Records(path) => encode(&records::digests(&path)?),

@@ -18,14 +18,14 @@ use crate::pairs::{self, Pair};
 use crate::{Host, HostPath, processes, space, staged_dir, stat, walk};
 
 /// Connects to an agent that runs in this process.
-fn link(work: fn(&Job<'_>) -> JobResult) -> Link {
+pub(super) fn link(work: fn(&Job<'_>) -> JobResult) -> Link {
     let (local, remote) = UnixStream::pair().unwrap();
     let from = remote.try_clone().unwrap();
     thread::spawn(move || serve(from, remote, "0.0.0", &work));
     Link::begin(local.try_clone().unwrap(), local, IDLE_TIMEOUT).unwrap()
 }
 
-fn remote_host(link: Link, reconnect: Option<Reconnect>) -> Host {
+pub(super) fn remote_host(link: Link, reconnect: Option<Reconnect>) -> Host {
     let target = Target {
         name: "m1".into(),
         ..Target::default()

@@ -32,6 +32,7 @@ mod resolve;
 pub(crate) mod setup;
 pub(crate) mod shared_files;
 mod still_used;
+mod survey;
 mod verify;
 mod wipe;
 
@@ -67,6 +68,8 @@ use crate::{Cluster, ObserveError, maintenance};
 pub use drift::compare_with_file;
 pub use first_request::first_request;
 pub use named_files::read_inputs;
+use survey::observation;
+pub(crate) use survey::read_ahead;
 pub use verify::{Verdict, dependents, verify};
 
 /// The parameters of `apply`.
@@ -231,6 +234,7 @@ enum Course {
 /// Facts can't be collected, or any phase is refused.
 pub async fn plan(request: ApplyRequest) -> Result<Planned, ObserveError> {
     let (spec, is_repair) = (request.spec.clone(), request.repaired.is_some());
+    let _observation = observation(&spec);
     let planned = Box::pin(plan_course(request)).await;
     let mut planned = planned.map_err(|error| fields::explain(&spec, error))?;
     if is_repair {
@@ -286,6 +290,7 @@ pub(crate) async fn plan_change(
     mut request: ApplyRequest,
     is_new: bool,
 ) -> Result<MemberChange<phase::Phase>, ObserveError> {
+    let _observation = observation(&request.spec);
     if request.is_etcd_only() {
         return Box::pin(etcd_only::plan_change(request, is_new)).await;
     }

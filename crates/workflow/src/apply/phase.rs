@@ -15,7 +15,7 @@ use etcdha_planner::simulator::changes_members;
 use etcdha_steps::{Plan, Step};
 use tokio::time::{Instant, sleep};
 
-use super::{ApplyRequest, absent, etcd_changes, observe, setup};
+use super::{ApplyRequest, absent, etcd_changes, observation, observe, setup};
 use crate::ObserveError;
 use crate::member::phases::{self as members, MemberChange, Predicted, Summary};
 use crate::run::phases::{self, PlannedPhase};
@@ -73,6 +73,7 @@ impl Phase {
     /// Collects the facts for a phase whose turn has come.
     async fn collect(&self, stage: &Stage) -> Result<ApplyFacts, ObserveError> {
         let request = &self.request;
+        let _observation = observation(&request.spec);
         let mut observed = request.facts_about(None);
         if !request.is_etcd_only() {
             observed.nodes = Some(Box::pin(observe::observe(request)).await?);

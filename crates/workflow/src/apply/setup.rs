@@ -136,7 +136,7 @@ fn kubelet_units(
         let inherited = if node.has_joined() {
             node.kubelet.proxy_variables.clone()
         } else {
-            variables(&kubeadm::output(
+            variables(&kubeadm::query(
                 &host.host,
                 &["systemctl", "show-environment"],
                 SYSTEMCTL_TIMEOUT,

@@ -42,6 +42,18 @@ impl Collector<'_> {
     }
 }
 
+/// Makes the reads that the row of a master needs.
+pub(super) fn read_ahead(spec: &Cluster, member: &MemberSpec) {
+    let node = spec.node(member);
+    if let Ok(FoundManifest::One(manifest)) = manifest(spec, member) {
+        let (settings, nodes) = (&manifest.settings, std::slice::from_ref(&node));
+        let _ = running_flags(&node, &settings.process);
+        let found = credential_candidates(None, &node, nodes, settings).unwrap_or_default();
+        let _ = found.first().map(|files| load_credentials(files, nodes));
+        had_recent_outage(&node);
+    }
+}
+
 /// The manifest of a node, or why it can't be read here.
 fn manifest(spec: &Cluster, member: &MemberSpec) -> Result<FoundManifest, String> {
     match identity::ensure(spec, [member]) {

@@ -7,6 +7,7 @@ use etcdha_host::stat;
 use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles};
 use etcdha_inventory::keys::RetiredCas;
 use etcdha_inventory::{Certificates, Fact, Inventory, Part};
+use etcdha_model::MemberSpec;
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::key_beside;
@@ -103,6 +104,21 @@ fn signers(spec: &Cluster, files: &CertificateFiles, now: Timestamp) -> Vec<Cert
         .collect()
 }
 
+/// Makes the reads that the checks of a node need.
+pub(super) fn read_ahead(spec: &Cluster, member: &MemberSpec) -> Result<CheckReport, CheckError> {
+    let spec = with_files_in_use(spec.clone());
+    read_certificate_files(&spec)?;
+    check_cluster(&spec, Some(member), &options(Timestamp::now()))
+}
+
+fn options(now: Timestamp) -> CheckOptions {
+    CheckOptions {
+        trust: None,
+        warn_days: WARN_DAYS,
+        now,
+    }
+}
+
 /// `certs check` refuses a host that is down, so those are left out.
 async fn check(
     spec: &Cluster,
@@ -110,11 +126,7 @@ async fn check(
 ) -> Result<(CheckReport, CertificateFiles), CheckError> {
     let spec = with_files_in_use(spec.clone());
     let files = read_certificate_files(&spec)?;
-    let options = CheckOptions {
-        trust: None,
-        warn_days: WARN_DAYS,
-        now,
-    };
+    let options = options(now);
     let (away, present): (Vec<_>, Vec<_>) = spec
         .all_but_workers()
         .partition(|node| files.unreachable.contains(&node.name));

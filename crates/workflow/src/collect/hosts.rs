@@ -43,15 +43,20 @@ const OF_SERVERS: [Part; 7] = [
 /// The parts for which the workers are visited, too. Other commands spare them the login.
 const OF_ALL_NODES: [Part; 3] = [Part::Leftovers, Part::Drills, Part::Health];
 
+/// Returns true if the first round has to [`observe`] this host.
+pub(super) fn is_visited(member: &MemberSpec, wanted: &[Part]) -> bool {
+    let wants_any = |parts: &[Part]| parts.iter().any(|part| wanted.contains(part));
+    wants_any(&OF_ALL_NODES) || (!member.is_worker() && wants_any(&OF_SERVERS))
+}
+
 impl Collector<'_> {
     /// Collects what does not depend on any server's answer.
     pub(super) fn hosts(&self) -> Vec<HostFacts> {
         let Some(spec) = self.sources.spec else {
             return Vec::new();
         };
-        let wants_any = |parts: &[Part]| parts.iter().any(|part| self.wants(*part));
         parallel_map(&spec.members, |member| {
-            if wants_any(&OF_ALL_NODES) || (!member.is_worker() && wants_any(&OF_SERVERS)) {
+            if is_visited(member, self.parts) {
                 observe(spec, member, self.parts, self.sources.drill_metrics)
             } else {
                 HostFacts::new(member.name.clone())
@@ -69,6 +74,7 @@ impl Collector<'_> {
             return;
         };
         std::thread::sleep(COMMIT_DELAY);
+        spec.hosts.forget_answers();
         let databases = parallel_map(
             spec.members.iter().zip(&inventory.hosts),
             |(member, host)| match host
@@ -331,7 +337,7 @@ pub(super) fn observe(
     host
 }
 
-fn add_front_end(spec: &Cluster, member: &MemberSpec, host: &mut HostFacts) {
+pub(super) fn add_front_end(spec: &Cluster, member: &MemberSpec, host: &mut HostFacts) {
     if host.access.is_not_collected() {
         host.access = Fact::Known(access(spec, member));
     }

@@ -22,6 +22,7 @@ mod named_setting;
 pub(crate) mod next_start;
 mod operator;
 pub(crate) mod pods;
+mod read_ahead;
 pub(crate) mod rebuilding;
 pub mod recovering;
 pub(crate) mod remains;
@@ -52,11 +53,13 @@ use crate::Cluster;
 use crate::certs::retired;
 use crate::certs::rotation_file::rotation_fact;
 use crate::hosts::ca_location::ca_key_holder;
+use crate::hosts::survey::Survey;
 use crate::request::ChangeRequest;
 use crate::run::Run;
 
 pub(crate) use etcd::read_kube_system;
 pub(crate) use kubernetes::observe_kubernetes;
+pub(crate) use read_ahead::read_ahead;
 
 /// What an inventory is collected for. That decides how patient the collector is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,6 +189,11 @@ pub fn collect_while(
     meanwhile: &mut dyn FnMut(&Inventory),
 ) -> Collection {
     let begin = Instant::now();
+    let survey = Survey {
+        drill_metrics: sources.drill_metrics.map(Path::to_owned),
+        ..Survey::of(parts)
+    };
+    let _observation = sources.spec.map(|spec| survey.begin(spec));
     let inspected = sources.spec.map(Cluster::for_inspection);
     let mut collector = Collector {
         sources: Sources {

@@ -46,7 +46,7 @@ impl Kubeconfig {
 
     /// Reads the copies of `admin.conf` that kubeadm tells people to make on a master, which nothing
     /// renews: root's, and that of the user who has logged in.
-    fn on_master(node: &Node) -> Vec<Self> {
+    pub(super) fn on_master(node: &Node) -> Vec<Self> {
         let home = login_user(node).map(|user| Path::new("/home").join(user));
         let homes = home.into_iter().chain(["/root".into()]);
         let found = homes.filter_map(|home| {

@@ -32,6 +32,15 @@ pub struct Cluster {
     pub(crate) identities: Arc<BTreeMap<NodeName, OnceLock<Result<(), Refusal>>>>,
 }
 
+/// The hosts that a command logs in to at its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Logins {
+    /// Workers follow when they are used.
+    Servers,
+    /// The command is going to use every host.
+    All,
+}
+
 impl Cluster {
     /// A cluster that uses these connections.
     pub fn new(spec: ClusterSpec, hosts: Hosts) -> Self {
@@ -61,13 +70,13 @@ impl Cluster {
     }
 
     /// Logs in to the hosts of etcd, the control plane and the CA, which nearly every command
-    /// needs. Workers follow when they are used. An unreachable host is not an error here; commands
+    /// needs. An unreachable host is not an error here; commands
     /// that need it refuse later. A member that turns out to be this machine loses its `ssh:`.
     /// If the CA's key can't be had where `pki.ca` says, another node's copy takes its place.
-    pub fn connect(spec: ClusterSpec, ssh: &Ssh, hosts: Hosts) -> Self {
+    pub fn connect(spec: ClusterSpec, ssh: &Ssh, hosts: Hosts, logins: Logins) -> Self {
         let mut cluster = Self::new(spec, hosts);
         if cluster.members.iter().any(|member| member.ssh.is_some()) {
-            cluster.log_in(ssh);
+            cluster.log_in(ssh, logins);
         }
         let members = cluster.members.clone();
         for path in cluster
@@ -88,7 +97,7 @@ impl Cluster {
         cluster
     }
 
-    fn log_in(&mut self, ssh: &Ssh) {
+    fn log_in(&mut self, ssh: &Ssh, logins: Logins) {
         let resembling = identity::resembling_this_machine(&self.spec);
         let ca = self.pki.ca.iter().flat_map(|ca| [&ca.cert, &ca.key]);
         let ca_nodes: Vec<_> = ca.filter_map(|path| Some(node_path(path)?.0)).collect();
@@ -99,7 +108,8 @@ impl Cluster {
             if resembling.contains(&member.name) && !ssh.leads_elsewhere(&target) {
                 return true;
             }
-            let is_needed = !member.is_worker() || ca_nodes.contains(&member.name);
+            let is_needed =
+                logins == Logins::All || !member.is_worker() || ca_nodes.contains(&member.name);
             is_needed && self.hosts.connect(&target).is_local()
         });
         for (member, is_here) in self.spec.members.iter_mut().zip(is_here) {

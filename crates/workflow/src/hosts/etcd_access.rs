@@ -9,10 +9,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Credentials, TlsMaterial};
-use etcdha_host::HostPath;
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
-use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, Scheme};
+use etcdha_host::{HostPath, parallel_map};
+use etcdha_inventory::Part;
+use etcdha_model::{ClientUrl, PkiLayout, PkiSpec, Scheme};
 use etcdha_pki::inspect::{self, key_matches};
 use etcdha_pki::{PairPaths, ca_paths, leaf_paths};
 use etcdha_planner::member_files::{CLIENT_KINDS, ca_in, pair_in};
@@ -20,6 +21,7 @@ use etcdha_planner::member_files::{CLIENT_KINDS, ca_in, pair_in};
 use super::files_in_use::with_files_in_use;
 use super::identity;
 use crate::Cluster;
+use crate::hosts::survey::Survey;
 
 /// The operator's etcd connection options; empty and absent fields are looked up.
 #[derive(Clone, Debug)]
@@ -119,6 +121,7 @@ fn tls(
     identity: Option<&(PathBuf, PathBuf)>,
     spec: Option<&Cluster>,
 ) -> Result<TlsMaterial, AccessError> {
+    let _observation = spec.map(|spec| Survey::of(&[Part::Etcd]).begin(spec));
     let is_looked_up = cacert.is_none() && identity.is_none();
     let search = |spec: Option<&Cluster>| {
         let search_paths = SearchPaths::of(spec);
@@ -143,6 +146,12 @@ fn tls(
         }
         (found, _) => found,
     }
+}
+
+/// Makes the reads of the search for certificates, for a [`Survey`].
+pub(crate) fn read_ahead(spec: &Cluster) {
+    let paths = SearchPaths::of(Some(spec));
+    let _ = (paths.first_ca(), paths.first_identity());
 }
 
 /// A client certificate and its key, PEM.
@@ -172,10 +181,11 @@ impl SearchPaths {
                 paths.add(HostPath::from, ca_in(&directory, spec), pairs);
             }
             // With another host's CA, every server would be rejected, or another cluster's trusted.
-            let is_its_own = |member: &&MemberSpec| {
-                !member.is_elsewhere() || identity::ensure(spec, [*member]).is_ok()
-            };
-            for member in spec.etcd_members().filter(is_its_own) {
+            let own = parallel_map(spec.etcd_members(), |member| {
+                let is_its_own = !member.is_elsewhere() || identity::ensure(spec, [member]).is_ok();
+                is_its_own.then_some(member)
+            });
+            for member in own.into_iter().flatten() {
                 let (host, directory) = (spec.host(member), &spec.pki.host_dir);
                 let pairs = CLIENT_KINDS.map(|kind| pair_in(directory, spec, member, kind));
                 paths.add(|file| host.path(file), ca_in(directory, spec), pairs);

@@ -21,3 +21,4 @@ pub(crate) mod services;
 pub(crate) mod shared_address;
 pub(crate) mod static_pods;
 pub(crate) mod stored_kubernetes;
+pub mod survey;

@@ -206,6 +206,9 @@ async fn collect_settled(
         }
         tracing::debug!("waiting for the end of the turn in which the last run was killed");
         tokio::time::sleep(SETTLE_INTERVAL).await;
+        if let Some(spec) = sources.spec {
+            spec.hosts.forget_answers();
+        }
     }
 }
 

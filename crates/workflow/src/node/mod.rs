@@ -5,6 +5,5 @@ pub mod check;
 pub mod clean;
 pub mod join;
 pub mod prepare;
-pub mod serve;
 pub mod sudo;
 mod swap;

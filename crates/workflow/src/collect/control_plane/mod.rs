@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::OnceLock;
+use std::thread;
 use std::time::Duration;
 
 use etcdha_balancer::controller::fetch_status;
@@ -21,12 +22,13 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::probe::{ConnectResult, ProbeRequest};
 use etcdha_host::processes::Process;
-use etcdha_host::{Hosts, parallel_map, stat, tls_probe};
+use etcdha_host::{Hosts, join, parallel_map, stat, tls_probe};
 use etcdha_inventory::control_plane::{
-    Balancing, Component, ConfigMap, ControlPlaneFacts, ELECTED, KUBELET_CONF, Master, NodeFacts,
-    ServingCertificate,
+    Balancing, Behaviour, Component, ConfigMap, ControlPlaneFacts, ELECTED, KUBELET_CONF, Master,
+    NodeFacts, ServingCertificate,
 };
 use etcdha_inventory::matching::is_node_of;
+use etcdha_inventory::trials::Trials;
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, MANIFEST_DIR, Part};
 use etcdha_model::etcd::MemberView;
 use etcdha_model::kubernetes::ListedNode;
@@ -70,16 +72,7 @@ impl Collector<'_> {
             return Fact::NotCollected;
         };
         self.when(Part::ControlPlane, |spec| {
-            let rows = inventory.apiserver_rows();
-            let sources = &self.sources;
-            let facts = self.wait(observe(
-                spec,
-                &view.members,
-                rows,
-                sources,
-                self.wants(Part::Health),
-                self.now,
-            ));
+            let facts = observe(self, spec, &view.members, inventory.apiserver_rows());
             facts.map_or(Fact::Absent, Fact::Known)
         })
     }
@@ -87,22 +80,19 @@ impl Collector<'_> {
 
 /// Observes the control plane, whose `apiservers` have been queried already. Returns `None` if none
 /// of them is known to exist.
-async fn observe(
+fn observe(
+    collector: &Collector<'_>,
     spec: &Cluster,
     members: &[MemberView],
     apiservers: &[ApiserverRow],
-    sources: &super::Sources<'_>,
-    tries_all_nodes: bool,
-    now: Timestamp,
 ) -> Option<ControlPlaneFacts> {
-    let super::Sources {
-        kubeconfig,
-        timeout,
-        ..
-    } = *sources;
+    let (kubeconfig, timeout) = (collector.sources.kubeconfig, collector.sources.timeout);
+    let tries_all_nodes = collector.wants(Part::Health);
     let mut facts = ControlPlaneFacts::default();
     let refusal = OnceLock::new();
-    let objects = read_objects(spec, apiservers, kubeconfig, timeout, &refusal).await;
+    let objects = collector.wait(read_objects(
+        spec, apiservers, kubeconfig, timeout, &refusal,
+    ));
     let objects = objects.unwrap_or_else(|why| {
         facts.unchecked.push(format!("Nodes and ConfigMaps: {why}"));
         facts.refusal = refusal.into_inner();
@@ -129,15 +119,47 @@ async fn observe(
     add_stopped_proxies(spec, &mut facts);
     // With one master it is known that it must not die, and no worker needs a login for that.
     let has_several = masters.len() > 1;
-    if has_several || (tries_all_nodes && objects.access.is_some()) {
-        let nodes = log_in(spec, &mut facts);
-        let probing = add_probes(spec, &objects, &nodes, tries_all_nodes, &mut facts);
-        with_usual_reads(Box::pin(probing)).await;
+    let is_probed = has_several || (tries_all_nodes && objects.access.is_some());
+    let nodes = if is_probed {
+        log_in(spec, &mut facts)
+    } else {
+        Vec::new()
+    };
+    let (registered, probed) = (
+        facts.registered.clone().unwrap_or_default(),
+        facts.masters.clone(),
+    );
+    let probe = || {
+        let joined = Vec::from_iter(nodes.iter().filter(|it| registered.contains(&it.name)));
+        let on_trial = tries_all_nodes.then_some(&joined[..]);
+        let access = objects.access.as_ref().filter(|_| is_probed)?;
+        let probing = probes(spec, access, &objects, &probed, &nodes, on_trial);
+        Some(collector.wait(with_usual_reads(Box::pin(probing))))
+    };
+    // Both make calls that block, so they can't share a thread.
+    thread::scope(|scope| {
+        let probed = scope.spawn(probe);
         if has_several {
-            add_nodes(&nodes, timeout, &mut facts).await;
+            collector.wait(add_nodes(&nodes, timeout, &mut facts));
             facts.only_holder = only_holder(spec, &nodes, &facts);
         }
-    }
+        let adding = add_certificates(spec, masters, timeout, collector.now, &mut facts);
+        let returned = returned::returned_masters(spec, &objects.nodes, members, timeout);
+        facts.returned_masters = collector.wait(async { tokio::join!(adding, returned).1 });
+        if let Some((behaviour, trials)) = join(probed) {
+            (facts.behaviour, facts.trials) = (Some(behaviour), trials);
+        }
+    });
+    Some(facts)
+}
+
+async fn add_certificates(
+    spec: &Cluster,
+    masters: Vec<(&MemberSpec, &ApiserverRow)>,
+    timeout: Duration,
+    now: Timestamp,
+    facts: &mut ControlPlaneFacts,
+) {
     let declared = spec.control_plane_endpoint();
     let endpoints = facts.endpoints().chain(&declared);
     let used: BTreeSet<_> = endpoints.map(|endpoint| endpoint.host.clone()).collect();
@@ -153,43 +175,34 @@ async fn observe(
             lacks: lacking.cloned().collect(),
         })
     });
-    let (certificates, returned) = tokio::join!(
-        join_all(certificates),
-        returned::returned_masters(spec, &objects.nodes, members, timeout)
-    );
+    let certificates = join_all(certificates).await;
     for (master, certificate) in facts.masters.iter_mut().zip(certificates) {
         master.certificate = certificate;
     }
-    facts.returned_masters = returned;
-    Some(facts)
 }
 
-async fn add_probes(
+/// Probes the apiservers, and makes the trials if their nodes are given.
+async fn probes(
     spec: &Cluster,
+    access: &ApiAccess,
     objects: &Objects,
+    masters: &[Master],
     nodes: &[Node],
-    makes_trials: bool,
-    facts: &mut ControlPlaneFacts,
-) {
-    let Some(access) = &objects.access else {
-        return;
-    };
-    let (masters, listed) = (&facts.masters, &objects.nodes);
+    on_trial: Option<&[&Node]>,
+) -> (Behaviour, Option<Trials>) {
+    let listed = &objects.nodes;
     let behaviour = async {
-        match &masters[..] {
+        match masters {
             [only] => probe::of_single_master(spec, access, only, listed, nodes).await,
             _ => probe::behaviour(spec, access, masters, listed, nodes).await,
         }
     };
-    let registered = facts.registered.as_deref().unwrap_or_default();
-    let joined = Vec::from_iter(nodes.iter().filter(|it| registered.contains(&it.name)));
     let (maps, members) = (
         &objects.config_maps,
         probe::with_members(spec, listed).members,
     );
-    let trials = makes_trials.then(|| trials::make(access, masters, maps, &joined, &members));
-    let (behaviour, trials) = tokio::join!(behaviour, OptionFuture::from(trials));
-    (facts.behaviour, facts.trials) = (Some(behaviour), trials);
+    let trials = on_trial.map(|joined| trials::make(access, masters, maps, joined, &members));
+    tokio::join!(behaviour, OptionFuture::from(trials))
 }
 
 /// Compares the cluster file with the Nodes.
@@ -430,6 +443,15 @@ async fn add_nodes(nodes: &[Node], timeout: Duration, facts: &mut ControlPlaneFa
     }
 }
 
+/// Makes the reads that the facts about a node need.
+pub(super) fn read_ahead(spec: &Cluster, node: &Node) {
+    let _ = (read_node(node, &[], &[]), installed_addresses(node));
+    let _ = find_components(node);
+    if spec.frontend.proxy.program.is_some() {
+        let _ = stopped_units(node);
+    }
+}
+
 /// The components that have a manifest or a process on a master, each with that process.
 fn find_components(node: &Node) -> Result<Vec<(Component, Option<Process>)>, FileError> {
     let mut found = Vec::new();
@@ -514,6 +536,7 @@ async fn with_controller(
     let report = fetch_status(&hosts, HEALTH, timeout).await;
     if report.is_none() {
         // A lost connection says nothing about the controller.
+        node.host.forget_answers();
         let is_connected = stat::is_file(node.path(config_path()));
         is_connected.map_err(|error| format!("{}: {error}: {}", node.name, error.source))?;
     }

@@ -17,6 +17,7 @@ use etcdha_inventory::programs::{KUBELET, LintViolation, NodeHealth};
 use etcdha_inventory::{Access, EtcdSetup, Fact, Part};
 use etcdha_model::{MemberSpec, Role};
 use etcdha_steps::{BootstrapKubelet, KUBELET_CONF};
+use jiff::Timestamp;
 
 use super::{Collector, hosts};
 use crate::Cluster;
@@ -81,6 +82,49 @@ fn can_run(spec: &Cluster, member: &MemberSpec) -> bool {
     matches!(hosts::access(spec, member), Access::Local | Access::Ssh)
 }
 
+/// Returns all that is known without a request to a server.
+fn read(subject: &Subject<'_>) -> Result<NodeHealth, FileError> {
+    let services = services::observe(subject)?;
+    let (files, ca_keys) = files::observe(subject, &services)?;
+    let mut health = NodeHealth {
+        has_joined: subject.has_joined,
+        has_systemd: subject.has_systemd,
+        files,
+        ca_keys,
+        frozen: services::frozen(subject)?,
+        services,
+        ..NodeHealth::default()
+    };
+    if subject.has_joined {
+        health.free_bytes = Some(subject.node.free_bytes(KUBELET_CONFIG.as_ref())?);
+        let journal = systemd::last_minute(&subject.node.host, KUBELET)?;
+        health.kubelet_error = service_log::usual_error(&journal);
+        health.sandbox_error = service_log::sandbox_failure(&journal);
+        health.has_docker = subject.node.runs("dockerd")?;
+        let apiservers = subject.node.processes(APISERVER)?.into_iter();
+        health.apiservers = apiservers.map(|it| (it.pid, it.started)).collect();
+    }
+    Ok(health)
+}
+
+/// Makes the reads that the health of a node needs.
+pub(super) fn read_ahead(spec: &Cluster, member: &MemberSpec) -> Result<(), FileError> {
+    let subject = Subject::of(spec, member, true)?;
+    read(&subject)?;
+    if !member.is_worker() {
+        substitutes::manifests(&subject.node)?;
+    }
+    Ok(())
+}
+
+/// Makes the reads that the rules of `lint` need on a node.
+pub(super) fn lint_ahead(spec: &Cluster, member: &MemberSpec) {
+    if !member.is_worker() {
+        let _ = lint_hosts(spec, &[member], true, Timestamp::now());
+    }
+    let _ = balancers::lint_balancers(spec);
+}
+
 impl Collector<'_> {
     /// Returns a fact for each node of the cluster file. `is_held` is true while a run has its own
     /// reasons for what is stopped or missing.
@@ -102,25 +146,8 @@ impl Collector<'_> {
 
     fn health_of(&self, spec: &Cluster, member: &MemberSpec) -> Result<NodeHealth, FileError> {
         let subject = Subject::of(spec, member, self.sources.kubeconfig.is_none())?;
-        let services = services::observe(&subject)?;
-        let (files, ca_keys) = files::observe(&subject, &services)?;
-        let mut health = NodeHealth {
-            has_joined: subject.has_joined,
-            has_systemd: subject.has_systemd,
-            files,
-            ca_keys,
-            frozen: services::frozen(&subject)?,
-            services,
-            ..NodeHealth::default()
-        };
+        let mut health = read(&subject)?;
         if subject.has_joined {
-            health.free_bytes = Some(subject.node.free_bytes(KUBELET_CONFIG.as_ref())?);
-            let journal = systemd::last_minute(&subject.node.host, KUBELET)?;
-            health.kubelet_error = service_log::usual_error(&journal);
-            health.sandbox_error = service_log::sandbox_failure(&journal);
-            health.has_docker = subject.node.runs("dockerd")?;
-            let apiservers = subject.node.processes(APISERVER)?.into_iter();
-            health.apiservers = apiservers.map(|it| (it.pid, it.started)).collect();
             let asked = requests::send_all(&subject, &health.frozen, self.sources.timeout);
             (health.requests, health.components) = self.wait(asked)?;
             substitutes::add(&subject, &mut health)?;

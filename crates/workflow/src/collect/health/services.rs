@@ -131,6 +131,7 @@ fn after_probation(node: &Node, unit: &LoadedUnit) -> Result<LoadedUnit, FileErr
             break;
         }
         std::thread::sleep(PROBATION / 32);
+        node.host.forget_answers();
         unit = systemd::loaded_units(&node.host, &[&unit.name])?
             .pop()
             .unwrap_or(unit);

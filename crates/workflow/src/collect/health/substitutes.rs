@@ -123,7 +123,7 @@ fn kubelet_config(node: &Node, stored: &StoredKubernetes) -> Result<Option<Subst
     substitute(node, Path::new(KUBELET_CONFIG), source, config.render()).map(Some)
 }
 
-fn manifests(node: &Node) -> Result<Vec<Substitute>, FileError> {
+pub(super) fn manifests(node: &Node) -> Result<Vec<Substitute>, FileError> {
     let folders = files::list(node.path(UPGRADES))?.into_iter();
     let Some(newest) = folders.filter(|it| it.starts_with(OF_MANIFESTS)).max() else {
         return Ok(Vec::new());

@@ -5,7 +5,7 @@
 //! proves it: otherwise one host's certificates, data and manifests would be mistaken for
 //! another's. `observe` collects the facts about a machine, and `evaluate` is pure.
 //!
-//! The check takes dozens of requests, so the collector runs it once for each host
+//! The check reads dozens of files, so the collector runs it once for each host
 //! (`Cluster::for_inspection`).
 
 mod claims;
@@ -21,6 +21,7 @@ use etcdha_host::node::Node;
 use etcdha_host::{Host, files, machine, parallel_map, stat};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
 
+use crate::hosts::survey::Survey;
 use crate::{Cluster, Refusal};
 
 /// Ensures that each member's host is that member, and that no two are the same machine.
@@ -35,6 +36,7 @@ pub fn ensure<'m>(
     ensure_distinct(&hosts)?;
     let mounted = parallel_map(&hosts, |(member, host)| ensure_accessible(member, host));
     mounted.into_iter().collect::<Result<(), _>>()?;
+    let _observation = Survey::default().begin(spec);
     let checked = parallel_map(hosts, |(member, host)| {
         let check = || {
             let facts = observe::observe(spec, member, host);

@@ -10,6 +10,7 @@ use etcdha_host::node::Node;
 use etcdha_host::node::check::listeners;
 use etcdha_host::scratch_dir::ScratchDir;
 use etcdha_host::{parallel_map, scratch, stat, systemd};
+use etcdha_inventory::Part;
 use etcdha_inventory::node_setup::{BackupJobs, CarriedArchive, JobHost, Services};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::snapshot_job::STATUS_DIR;
@@ -25,6 +26,7 @@ use zeroize::Zeroizing;
 use crate::Cluster;
 use crate::hosts::files::operator_node;
 use crate::hosts::services::{add_files, add_unit, read_file};
+use crate::hosts::survey::Survey;
 use crate::hosts::{identity, program};
 use crate::snapshot::files::{CarriedFiles, FileSources};
 
@@ -177,6 +179,7 @@ pub fn find_installed(node: &Node) -> Result<JobHost, FileError> {
 
 /// Returns the recipients of the jobs on the hosts that can be read.
 pub(crate) fn installed_recipients(spec: &Cluster) -> Vec<String> {
+    let _observation = Survey::of(&[Part::Schedules]).begin(spec);
     let hosts = parallel_map(spec.backup_hosts(), |it| find_installed(&spec.node(it)));
     let files = hosts
         .iter()

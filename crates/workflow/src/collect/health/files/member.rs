@@ -177,6 +177,7 @@ impl Listing<'_> {
         let mut found = examine()?;
         if found.of_database.is_some() || found.of_log.is_some() {
             std::thread::sleep(REOPEN_DELAY);
+            node.host.forget_answers();
             found = examine()?;
         }
         let mut segments = Vec::new();

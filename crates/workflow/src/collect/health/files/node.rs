@@ -37,7 +37,8 @@ impl Listing<'_> {
         self.add_text(file, |bytes| {
             may_be_cut = !bytes.ends_with(b"\n");
             let timeout = Duration::from_secs(10);
-            let dump = is_sound.then(|| host.run(program, &["config", "dump"], timeout).ok())??;
+            let dump =
+                is_sound.then(|| host.query(program, &["config", "dump"], timeout).ok())??;
             let why = dump.text.lines().last().unwrap_or_default();
             dump.code
                 .is_some_and(|code| code != 0)

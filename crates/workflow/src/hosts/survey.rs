@@ -1,0 +1,45 @@
+//! Tells each host's agent what a command is going to read, so that those reads cost one round trip
+//! together. `agent.rs` has the other side.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use etcdha_host::Observation;
+use etcdha_host::remote::encode;
+use etcdha_inventory::Part;
+use serde::{Deserialize, Serialize};
+
+use super::identity;
+use crate::Cluster;
+
+/// What a command is going to read on the hosts.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Survey {
+    pub parts: Vec<Part>,
+    /// The file to which drills write their metrics.
+    pub drill_metrics: Option<PathBuf>,
+    /// True if the command also plans as `apply` does.
+    pub plans_apply: bool,
+}
+
+impl Survey {
+    /// A survey always includes the check of the host's identity.
+    pub(crate) fn of(parts: &[Part]) -> Self {
+        Self {
+            parts: parts.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    /// Begins an observation, or joins the one that is under way.
+    pub fn begin(&self, spec: &Cluster) -> Arc<Observation> {
+        spec.hosts.observe(&|| encode(&(spec.render_short(), self)))
+    }
+
+    /// Like [`Self::begin`], and has all hosts surveyed at once instead of when each is first read.
+    pub fn begin_on_all_hosts(&self, spec: &Cluster) -> Arc<Observation> {
+        let observation = self.begin(spec);
+        identity::reachable(spec, &spec.members);
+        observation
+    }
+}
