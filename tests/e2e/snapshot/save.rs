@@ -126,7 +126,7 @@ fn backups(cluster: &Cluster) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_verified_by_all_members_and_a_sender_that_dies_is_replaced() {
+async fn a_snapshot_is_verified_by_another_member_and_a_sender_that_dies_is_replaced() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;
     let endpoint = cluster.endpoints(&["m1"]).remove(0);
     let load = etcdha_testbed::etcd::load;

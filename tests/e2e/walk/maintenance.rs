@@ -36,8 +36,10 @@ impl Walk<'_> {
             self.write_file(&self.correct_file(&NAMES));
         }
         for name in NAMES.into_iter().filter(|_| upgrades) {
-            let endpoint = "runtime-endpoint: unix:///run/testbed-kubelet/runtime.sock\n";
-            self.hosts.get(name).write("/etc/crictl.yaml", endpoint)?;
+            let flag = "--container-runtime-endpoint=unix:///run/testbed-kubelet/runtime.sock";
+            let flags = format!("KUBELET_KUBEADM_ARGS={flag}\n");
+            let host = self.hosts.get(name);
+            host.write("/var/lib/kubelet/kubeadm-flags.env", &flags)?;
         }
         self.hosts.is_rotating = rotates;
         // `maintenance::worst_day` loses members during a rotation and an upgrade.
