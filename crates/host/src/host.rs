@@ -111,7 +111,7 @@ impl Host {
         })
     }
 
-    /// Lets the next reads see the host anew, also during an [`Observation`](crate::Observation).
+    /// Discards what the host has answered during an [`Observation`](crate::Observation).
     /// Whoever waits for a change calls this after each pause.
     pub fn forget_answers(&self) {
         if let Self::Ssh(remote) = self {

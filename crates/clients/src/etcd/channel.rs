@@ -48,13 +48,13 @@ pub(super) async fn connect(
     let key = ConnectionKey::new(endpoint, access.tls.as_ref().map(Into::into).as_ref());
     let channel = match access.hosts.take_connection(&key) {
         Some(channel) => channel,
-        None => connect_anew(endpoint, access, reading).await?,
+        None => open_channel(endpoint, access, reading).await?,
     };
     access.hosts.keep_connection(key, channel.clone());
     Ok(channel)
 }
 
-async fn connect_anew(
+async fn open_channel(
     endpoint: &ClientUrl,
     access: &ClusterAccess,
     reading: Reading,

@@ -40,7 +40,7 @@ pub struct SnapshotSaved {
     pub record: SnapshotRecord,
     /// The duration of the transfer, in seconds.
     pub transfer_seconds: f64,
-    /// True if every member that could be compared, and at least one, has the snapshot's HashKV.
+    /// True if every member that was compared, and at least one, has the snapshot's HashKV.
     pub proven: bool,
     /// For `recover`: whether it is certain to contain every acknowledged write.
     #[serde(skip_serializing_if = "Option::is_none")]
