@@ -23,7 +23,9 @@ pub(super) fn ready(receipt: &Receipt, phase: Range<usize>) -> Vec<usize> {
         let step = &receipt.plan.steps[index];
         let is_unblocked = match step.depends_on {
             DependsOn::Everything => busy.is_empty(),
-            DependsOn::OwnHost => busy.insert(&step.on),
+            // Once it has started, all earlier steps are done.
+            DependsOn::EarlierSteps if !busy.is_empty() => break,
+            DependsOn::EarlierSteps | DependsOn::OwnHost => busy.insert(&step.on),
             DependsOn::Nothing => {
                 busy.insert(&step.on);
                 true
@@ -142,7 +144,8 @@ mod tests {
 
     use super::*;
 
-    /// A host in capitals stands for a step that runs alone, and `_` for an unordered one. States are done, started or pending.
+    /// A host in capitals stands for a step that runs alone, `_` for an unordered one, and `|` for
+    /// one that begins a group. States are done, started or pending.
     fn ready_steps(hosts: &str, states: &str) -> Vec<usize> {
         let steps = hosts.chars().map(|host| {
             let action = Action::VerifyMembers(VerifyMembers::of(1));
@@ -151,6 +154,8 @@ mod tests {
                 step
             } else if host == '_' {
                 step.unordered()
+            } else if host == '|' {
+                step.beginning_group()
             } else {
                 step.independent()
             }
@@ -187,6 +192,13 @@ mod tests {
         assert_eq!(ready_steps("A___B", "ds"), [2, 3]);
         assert_eq!(ready_steps("A___B", "dsdd"), [0; 0]);
         assert_eq!(ready_steps("A___B", "dddd"), [4]);
+    }
+
+    #[test]
+    fn a_group_starts_together_when_the_previous_one_is_done() {
+        assert_eq!(ready_steps("|ab|cd", ""), [0, 1, 2]);
+        assert_eq!(ready_steps("|ab|cd", "dds"), [0; 0]);
+        assert_eq!(ready_steps("|ab|cd", "ddd"), [3, 4, 5]);
     }
 
     #[test]

@@ -7,6 +7,7 @@
 
 mod actions;
 mod apiserver;
+mod batches;
 pub mod certificate_file;
 pub mod former_names;
 pub mod key_rotation;
@@ -18,6 +19,7 @@ mod transient;
 
 pub use actions::*;
 pub use apiserver::{ApiClient, ApiserverTarget, CredentialFiles, EtcdUse};
+pub use batches::{batches, in_batches, together};
 pub use plan::{
     CreatedFile, DataReplacement, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile,
     Reversibility, Step, VotersAfter,

@@ -211,6 +211,9 @@ pub enum DependsOn {
     /// All earlier steps. All later ones wait for it, so it runs alone.
     #[default]
     Everything,
+    /// All earlier steps. Later ones wait for those too, but not for this one, so it begins a group
+    /// that runs together. It can't use the CA.
+    EarlierSteps,
     /// The earlier steps of its host, and those that run alone. It can't use the CA.
     OwnHost,
     /// Only the earlier steps that run alone. It can't use the CA either.
@@ -238,6 +241,13 @@ impl Step {
     #[must_use]
     pub fn independent(mut self) -> Self {
         self.depends_on = DependsOn::OwnHost;
+        self
+    }
+
+    /// Lets it overlap with the later steps of other hosts: see [`DependsOn::EarlierSteps`].
+    #[must_use]
+    pub fn beginning_group(mut self) -> Self {
+        self.depends_on = DependsOn::EarlierSteps;
         self
     }
 

@@ -1,4 +1,4 @@
-//! Replaces the pods of kube-proxy one at a time, and sees each new one sync before the next goes.
+//! Replaces the pods of kube-proxy in batches, and sees each new one sync before the next batch goes.
 //!
 //! A rolling update of the DaemonSet can't do that: the pods have no probe, so one that never
 //! reaches the API counts as available. It also stops at a Node that is switched off. So the pods
@@ -11,6 +11,8 @@ use etcdha_host::{Host, Hosts};
 use etcdha_manifest::kubeadm::server_of;
 use etcdha_model::Endpoint;
 use etcdha_model::kubernetes::{Pod, ProxySync};
+use etcdha_steps::batches;
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
 
 use super::wait_apiserver::INTERVAL;
@@ -51,12 +53,13 @@ pub(super) async fn restart_kube_proxy(
     let Some(restart) = Restart::observe(access, progress).await? else {
         return Ok(());
     };
-    for (before, pod) in restart.survey().await {
-        if before < Before::Stopped {
-            restart.replace(pod).await?;
-        } else {
-            restart.delete(pod).await?;
-        }
+    let pods = restart.survey().await;
+    let (running, stopped) = pods.split_at(pods.partition_point(|(it, _)| *it < Before::Stopped));
+    for batch in batches(running) {
+        try_join_all(batch.iter().map(|(_, pod)| restart.replace(pod))).await?;
+    }
+    for (_, pod) in stopped {
+        restart.delete(pod).await?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use etcdha_model::request::SetupRequest;
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_steps::{
     Action, ApiClient, BootstrapKubelet, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer,
-    SetServer, Step, Target, WaitApi,
+    SetServer, Step, Target, WaitApi, in_batches,
 };
 
 use super::endpoint::shared_endpoint;
@@ -39,15 +39,19 @@ pub(super) fn move_to(
     spec: &ClusterSpec,
     facts: &ClusterNodes,
 ) -> Plan {
-    let mut changes = Vec::new();
-    for node in &facts.nodes {
-        for (path, server) in &node.kubeconfigs {
+    let steps_of = |node: &NodeFacts| {
+        let steps = node.kubeconfigs.iter().filter_map(|(path, server)| {
             let to = endpoint
                 .as_ref()
                 .filter(|_| !stays(spec, node, path, server));
-            changes.extend(set_server(facts, node, path, server, to.unwrap_or(server)));
-        }
-    }
+            set_server(facts, node, path, server, to.unwrap_or(server))
+        });
+        Vec::from_iter(steps)
+    };
+    let (masters, workers): (Vec<_>, Vec<_>) =
+        facts.nodes.iter().partition(|node| node.has_apiserver());
+    let mut changes = Vec::from_iter(masters.into_iter().flat_map(steps_of));
+    changes.extend(in_batches(workers.into_iter().map(steps_of).collect()));
     let Some(endpoint) = endpoint else {
         return Plan {
             steps: changes,
@@ -151,7 +155,7 @@ fn stays(spec: &ClusterSpec, node: &NodeFacts, path: &str, server: &Endpoint) ->
         || (path == KUBELET_CONF && is_own && node.has_apiserver() && node.listed.is_some())
 }
 
-/// These steps run one at a time. A kubelet that restarts reports its pods as not ready until it
+/// These steps run on few nodes at a time. A kubelet that restarts reports its pods as not ready until it
 /// has probed them, which must not happen to all pods of a Service at once.
 fn set_server(
     facts: &ClusterNodes,

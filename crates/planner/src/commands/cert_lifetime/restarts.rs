@@ -5,7 +5,7 @@ use etcdha_inventory::certificate_files::{
 };
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ApiserverUrl, Host, NodeName, Refusal, RefusalId, advice};
-use etcdha_steps::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease};
+use etcdha_steps::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease, in_batches};
 
 use super::Stop;
 use super::draft::Draft;
@@ -36,19 +36,26 @@ impl Draft<'_> {
     /// Members and apiservers in turn, and then the static pods that are not ours.
     pub(super) fn restart_servers(&mut self) -> Result<(), Stop> {
         self.restart_members_and_apiservers()?;
-        self.restart_other_pods(|_| true, false);
+        let others = self.other_pod_restarts(|_| true, false);
+        self.plan.steps.extend(others);
         Ok(())
     }
 
     /// One of them may hold the API's address, as kube-vip does, so they take turns.
-    fn restart_other_pods(&mut self, is_wanted: impl Fn(&NodeName) -> bool, in_place: bool) {
+    fn other_pod_restarts(
+        &mut self,
+        is_wanted: impl Fn(&NodeName) -> bool,
+        in_place: bool,
+    ) -> Vec<Step> {
+        let mut steps = Vec::new();
         let pods = self.observed.stored.other_pods.keys();
         for (node, name) in pods.filter(|(node, _)| is_wanted(node)) {
             if let Some(restart) = self.restart(node, name, in_place) {
                 tracing::info!(%node, pod = name, in_place, "a pod reads a changed file, and restarts");
-                self.plan.steps.push(Step::new(node, restart));
+                steps.push(Step::new(node, restart));
             }
         }
+        steps
     }
 
     fn restart_members_and_apiservers(&mut self) -> Result<(), Stop> {
@@ -156,23 +163,33 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// The API's clients, node by node: a kubelet that restarts reports its pods as not ready for a
-    /// moment.
+    /// The API's clients, master by master, and then the other nodes in batches: a kubelet that
+    /// restarts reports its pods as not ready for a moment.
     pub(super) fn restart_clients(&mut self) {
-        for node in self.request.spec.members.iter().map(|member| &member.name) {
-            let mut waits = Vec::new();
-            for name in [CONTROLLER_MANAGER, SCHEDULER, KUBELET] {
-                let Some(restart) = self.restart(node, name, false) else {
-                    continue;
-                };
-                self.plan.steps.push(Step::new(node, restart));
+        let spec = self.request.spec;
+        let mut others = Vec::new();
+        for member in &spec.members {
+            let steps = self.client_restarts(&member.name);
+            if spec.control_planes().any(|master| master == member) {
+                self.plan.steps.extend(steps);
+            } else {
+                others.push(steps);
+            }
+        }
+        self.plan.steps.extend(in_batches(others));
+    }
+
+    fn client_restarts(&mut self, node: &NodeName) -> Vec<Step> {
+        let (mut steps, mut waits) = (Vec::new(), Vec::new());
+        for name in [CONTROLLER_MANAGER, SCHEDULER, KUBELET] {
+            if let Some(restart) = self.restart(node, name, false) {
+                steps.push(Step::new(node, restart));
                 waits.extend(self.wait_for(node, name));
             }
-            self.restart_other_pods(|on| on == node, false);
-            self.plan
-                .steps
-                .extend(waits.into_iter().map(|action| Step::new(node, action)));
         }
+        steps.extend(self.other_pod_restarts(|on| on == node, false));
+        steps.extend(waits.into_iter().map(|action| Step::new(node, action)));
+        steps
     }
 
     /// Everything on these nodes at once, for they serve nobody. A kubelet must run for its pods to
@@ -200,7 +217,8 @@ impl Draft<'_> {
                 self.push_parallel(node, action);
             }
         }
-        self.restart_other_pods(|node| nodes.contains(node), true);
+        let others = self.other_pod_restarts(|node| nodes.contains(node), true);
+        self.plan.steps.extend(others);
         Ok(())
     }
 
