@@ -21,6 +21,8 @@ use tokio_rustls::client::TlsStream;
 
 use super::batched_socket::BatchedSocket;
 use super::hosts::Hosts;
+use super::http::request::HttpTls;
+use super::remote::{AgentTls, RemoteHost, Tunnel};
 
 /// Timeout for connecting through one host, before the next route is tried.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,6 +42,8 @@ pub enum Reading {
     /// Small messages are delayed a little, so that many are read together. This has no effect on a
     /// connection through ssh.
     InBatches,
+    /// Much data is expected, so it is compressed before it crosses ssh: see [`dial_compressed`].
+    Compressed,
 }
 
 /// Connects to a port.
@@ -53,20 +57,16 @@ pub async fn dial(hosts: &Hosts, host: &Host, port: u16) -> io::Result<Stream> {
 async fn connect(hosts: &Hosts, host: &Host, port: u16, reading: Reading) -> io::Result<Stream> {
     let routes = hosts.routes_to(host, port);
     for proxy in routes.proxies {
-        tracing::info!("{}: connect to {host} port {port}", proxy.name());
-        let server = host.bare();
-        let dialing = tokio::task::spawn_blocking(move || proxy.dial(&server, port));
-        match timeout(PROXY_TIMEOUT, dialing).await {
-            Ok(Ok(Ok(stream))) => {
-                stream.set_nonblocking(true)?;
-                return Ok(Box::new(UnixStream::from_std(stream)?));
-            }
+        let tunnel = Tunnel {
+            host: host.bare(),
+            port,
+            ..Tunnel::default()
+        };
+        match through(proxy, tunnel).await {
+            Ok(stream) => return Ok(stream),
             // A refusal comes from the server itself, so it is final on any route.
-            Ok(Ok(Err(error))) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                return Err(error);
-            }
-            Ok(Ok(Err(error))) => tracing::debug!("{host} port {port}: {error}"),
-            Ok(Err(_)) | Err(_) => tracing::debug!("{host} port {port}: no answer"),
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Err(error),
+            Err(error) => tracing::debug!("{host} port {port}: {error}"),
         }
     }
     if !routes.allows_direct {
@@ -79,9 +79,59 @@ async fn connect(hosts: &Hosts, host: &Host, port: u16, reading: Reading) -> io:
     let stream = connected?;
     stream.set_nodelay(true)?;
     Ok(match reading {
-        Reading::AtOnce => Box::new(stream),
+        Reading::AtOnce | Reading::Compressed => Box::new(stream),
         Reading::InBatches => Box::new(BatchedSocket::new(stream)?),
     })
+}
+
+async fn through(proxy: Arc<RemoteHost>, tunnel: Tunnel) -> io::Result<Stream> {
+    tracing::info!(
+        "{}: connect to {} port {}",
+        proxy.name(),
+        tunnel.host,
+        tunnel.port
+    );
+    let dialing = tokio::task::spawn_blocking(move || proxy.dial(&tunnel));
+    let stream = timeout(PROXY_TIMEOUT, dialing).await???;
+    stream.set_nonblocking(true)?;
+    Ok(Box::new(UnixStream::from_std(stream)?))
+}
+
+/// Connects a gRPC client through a host that compresses what the server sends. With `tls`, that host
+/// also speaks TLS to the server.
+///
+/// Returns `None` if the server is not reached through ssh, the client's key is on no such host, or the
+/// connection fails. An ordinary connection then takes its place, or finds the reason.
+pub async fn dial_compressed(
+    hosts: &Hosts,
+    host: &Host,
+    port: u16,
+    tls: Option<HttpTls<'_>>,
+) -> Option<Stream> {
+    let routes = hosts.routes_to(host, port);
+    let nearest = routes.proxies.first()?;
+    let identity = tls.as_ref().and_then(|tls| tls.identity);
+    let proxy = match identity {
+        // A loopback address leads to the server on one host only.
+        Some((_, key)) => key
+            .holder
+            .as_ref()
+            .filter(|it| routes.allows_direct || *it == nearest)?,
+        None => nearest,
+    };
+    let tunnel = Tunnel {
+        host: host.bare(),
+        port,
+        is_compressed: true,
+        tls: tls.as_ref().map(|tls| AgentTls {
+            ca: tls.ca.to_vec(),
+            identity: identity.map(|(certificate, key)| (certificate.to_vec(), key.pem.to_vec())),
+        }),
+    };
+    let stream = through(Arc::clone(proxy), tunnel).await;
+    stream
+        .inspect_err(|error| tracing::debug!("{host} port {port}: {error}"))
+        .ok()
 }
 
 /// Connects to a port and completes the TLS handshake. The server is verified against `host`.

@@ -300,6 +300,16 @@ pub fn config(tls: &HttpTls<'_>) -> Result<ClientConfig, String> {
     Ok(builder.with_client_cert_resolver(Arc::new(resolver)))
 }
 
+/// As [`config`], for a gRPC client. Its servers require ALPN.
+///
+/// # Errors
+/// As there.
+pub fn grpc_config(tls: &HttpTls<'_>) -> Result<ClientConfig, String> {
+    let mut config = config(tls)?;
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(config)
+}
+
 async fn exchange(
     connection: &mut Connection,
     request: &HttpRequest<'_>,

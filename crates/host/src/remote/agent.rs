@@ -14,7 +14,7 @@ use super::request::Request;
 use super::wire::{
     AgentMessage, ClientMessage, Hello, PROTOCOL, Payload, decode, encode, receive, send,
 };
-use super::{cipher, tunnel};
+use super::{cipher, offer, relay, tunnel};
 use crate::{lock, locked, machine, run};
 
 /// Name of the job that executes a [`Request`].
@@ -187,6 +187,8 @@ fn run_job(
         FILES_JOB => return run_request(job.keys, &job.request, std::mem::take(&mut job.bytes)),
         run::JOB => run::serve_job(&job),
         lock::JOB => lock::serve_job(&job),
+        offer::JOB => offer::serve_job(&job),
+        relay::JOB => relay::serve_job(&job),
         tunnel::JOB => tunnel::serve_job(job),
         _ => handler(&job),
     };

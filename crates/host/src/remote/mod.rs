@@ -14,6 +14,8 @@ mod failure;
 mod heartbeat;
 pub mod keys;
 mod link;
+mod offer;
+pub mod relay;
 mod request;
 pub mod survey;
 #[cfg(test)]
@@ -36,8 +38,10 @@ pub use failure::RemoteFileError;
 pub use heartbeat::IDLE_TIMEOUT;
 pub(crate) use link::JobGuard;
 pub use link::{Link, RpcError};
+pub use offer::Offer;
 pub(crate) use request::{PairHeader, Request};
 use serde::de::DeserializeOwned;
+pub(crate) use tunnel::{AgentTls, Tunnel};
 pub use wire::{PROTOCOL, Payload, decode, encode};
 
 use self::answers::{Answers, Response};
@@ -380,10 +384,10 @@ impl RemoteHost {
     ///
     /// # Errors
     /// As connect(2) on that host, or the host can't be reached.
-    pub(crate) fn dial(&self, server: &str, port: u16) -> io::Result<UnixStream> {
+    pub(crate) fn dial(&self, tunnel: &Tunnel) -> io::Result<UnixStream> {
         let link = self.link();
         let link = link.map_err(|why| io::Error::new(io::ErrorKind::NotConnected, why))?;
-        tunnel::dial(&link, server, port)
+        tunnel::dial(&link, tunnel)
     }
 
     /// The ID of its machine, if known.

@@ -230,6 +230,11 @@ fn a_private_key_stays_where_it_is_and_signs_there() {
 
 #[test]
 fn a_tunnel_forwards_in_both_directions() {
+    forwards_in_both_directions(false);
+    forwards_in_both_directions(true);
+}
+
+fn forwards_in_both_directions(is_compressed: bool) {
     let host = remote_host(link(no_handler), None);
     let host = host.remote().unwrap();
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -240,7 +245,13 @@ fn a_tunnel_forwards_in_both_directions() {
         stream.read_exact(&mut received).unwrap();
         stream.write_all(&received).unwrap();
     });
-    let mut stream = host.dial("127.0.0.1", port).unwrap();
+    let tunnel = Tunnel {
+        host: "127.0.0.1".to_owned(),
+        port,
+        is_compressed,
+        tls: None,
+    };
+    let mut stream = host.dial(&tunnel).unwrap();
     let sent: Vec<u8> = (0..3_u32 << 20).map(|at| (at % 251) as u8).collect();
     let mut to = stream.try_clone().unwrap();
     let to_send = sent.clone();
@@ -250,7 +261,7 @@ fn a_tunnel_forwards_in_both_directions() {
     assert!(received == sent, "{} bytes", received.len());
     writer.join().unwrap();
     echo.join().unwrap();
-    let error = host.dial("127.0.0.1", port).unwrap_err();
+    let error = host.dial(&tunnel).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
 }
 
