@@ -1,13 +1,13 @@
 //! `init` and `apply` make an etcd without Kubernetes on hosts that have neither etcd nor its user.
 
 use etcdha_examples::fields::Kind;
-use etcdha_testbed::{BedConfig, Binaries, EtcdRelease, Host, HostConfig, capture};
+use etcdha_testbed::{BedConfig, Binaries, EtcdRelease, Host, HostConfig, capture, wait};
 
 use crate::every_command::{midway, next_backup};
 use crate::guide::words;
 use crate::kubernetes::masters::Masters;
 use crate::member_add::run::StepEvent;
-use crate::support::{PROGRAM, json};
+use crate::support::{PROGRAM, TIMEOUT, json};
 use crate::takeover::fixture::{assert_has, edit, etcdha, shell};
 use crate::three_masters::fields::try_each_field;
 use crate::three_masters::hand_back::assert_has_no_etcdha;
@@ -148,6 +148,60 @@ fn three_empty_hosts_become_a_cluster_that_outlives_the_host_of_its_ca() {
     }
     let discover = format!("discover {e4} -c again.yaml --user root:hush");
     assert_has(&etcdha(hosts, 0, &discover), "reaches 3 of 3 members");
+}
+
+#[test]
+fn a_restart_and_a_restore_do_not_wait_for_watches_and_lose_no_write() {
+    let hosts = &empty_hosts(&NAMES);
+    // Older releases end their watches at once.
+    std::fs::copy(Binaries::find().new_etcd().unwrap(), hosts.file("etcd")).unwrap();
+    etcdha(hosts, 0, APPLY);
+    let client = hosts
+        .run_expecting(0, &["certs", "gen", "--client", "app"])
+        .stdout;
+    let kills = || {
+        let of = |name| {
+            hosts
+                .host(name)
+                .check(&["journalctl", "--unit=etcd"])
+                .unwrap()
+                .stdout
+        };
+        NAMES.map(of).concat().matches("status=9/KILL").count()
+    };
+    follow(
+        hosts,
+        &client,
+        "watch word >watched 2>&1 & echo $! >watcher",
+    );
+    let wait_for_watch = |value: &str| {
+        wait::until_true("the watch to see a write", TIMEOUT, || {
+            follow(hosts, &client, &format!("put word {value}"));
+            std::fs::read_to_string(hosts.file("watched"))
+                .unwrap()
+                .contains(value)
+        })
+        .unwrap();
+    };
+    wait_for_watch("first");
+    etcdha(hosts, 0, "member restart --yes");
+    let after_restart = kills();
+    assert!(after_restart > 0);
+    assert_eq!(follow(hosts, &client, "get word"), "word\nfirst\n");
+
+    etcdha(hosts, 0, "snapshot save saved.db");
+    wait_for_watch("second");
+    etcdha(hosts, 0, "restore saved.db --replace-running --yes");
+    assert!(kills() > after_restart);
+    assert_eq!(follow(hosts, &client, "get word"), "word\nfirst\n");
+    assert_has(&etcdha(hosts, 0, "status"), "tolerates 1 failure");
+    capture(
+        hosts
+            .operator()
+            .command("sh")
+            .args(["-c", "kill $(cat watcher)"]),
+    )
+    .unwrap();
 }
 
 /// Kills the command in each step that it has not reached before, until one run ends by itself.

@@ -79,6 +79,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Clock samples; the one with the shortest round trip is the most accurate.
 const CLOCK_SAMPLES: usize = 3;
 
+impl Clock {
+    /// The time on the host.
+    pub fn now(&self) -> SystemTime {
+        let difference = Duration::from_millis(self.ahead.unsigned_abs());
+        if self.ahead < 0 {
+            SystemTime::now() - difference
+        } else {
+            SystemTime::now() + difference
+        }
+    }
+}
+
 /// Measures the host's clock offset.
 ///
 /// # Errors

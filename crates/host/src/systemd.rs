@@ -219,9 +219,18 @@ pub fn recent_log(host: &Host, unit: &str, seconds: u64) -> Result<String, FileE
 /// As [`systemctl`].
 pub fn launch(host: &Host, verb: &str, unit: &str) -> Result<(), FileError> {
     systemctl(host, &["daemon-reload"])?;
-    // systemd refuses to start a unit that has failed too often. This fails if it is not loaded.
-    host.run("systemctl", &["reset-failed", unit], TIMEOUT)?;
+    // systemd refuses to start a unit that has failed too often.
+    reset_failed(host, unit)?;
     systemctl(host, &[verb, "--no-block", unit])
+}
+
+/// Lets systemd forget that a unit has failed. A unit that is not loaded is no error.
+///
+/// # Errors
+/// `systemctl` can't be started.
+pub fn reset_failed(host: &Host, unit: &str) -> Result<(), FileError> {
+    host.run("systemctl", &["reset-failed", unit], TIMEOUT)
+        .map(drop)
 }
 
 /// Runs `systemctl` on the host. Stopping an unknown unit succeeds.

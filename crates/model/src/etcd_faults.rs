@@ -186,6 +186,17 @@ impl EtcdFault {
 }
 
 impl EtcdVersion {
+    /// True if a member of this release that is killed at any moment has all acknowledged writes
+    /// when it starts again. Besides the faults in this list, a single member before 3.4.21 and
+    /// 3.5.5 acknowledged a write before it was in the log
+    /// (<https://github.com/etcd-io/etcd/issues/14370>).
+    pub fn survives_kill(&self) -> bool {
+        let is_about_kills = |fault: &EtcdFault| {
+            fault.scope == FaultScope::Data || fault.id == KILLED_WHILE_DEFRAGMENTING
+        };
+        self.at_least(3, 4, 21) && !self.faults().any(is_about_kills)
+    }
+
     /// Returns the known faults of this release.
     pub fn faults(&self) -> impl Iterator<Item = &'static EtcdFault> {
         ETCD_FAULTS.iter().filter(|fault| fault.affects(self))
@@ -212,6 +223,17 @@ mod tests {
 
     fn version(text: &str) -> EtcdVersion {
         text.parse().unwrap()
+    }
+
+    #[test]
+    fn only_releases_without_a_known_loss_survive_a_kill() {
+        let survives = |text| version(text).survives_kill();
+        assert!(
+            ["3.4.21", "3.5.6", "3.6.0", "3.7.1"]
+                .into_iter()
+                .all(survives)
+        );
+        assert!(!["3.4.20", "3.5.0", "3.5.5"].into_iter().any(survives));
     }
 
     #[test]

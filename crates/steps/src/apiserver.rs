@@ -1,11 +1,12 @@
 //! How steps refer to a kube-apiserver and its etcd: by addresses and file paths, never by file
 //! contents.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use etcdha_model::kubernetes::{EtcdFlags, ProcessIdentity};
-use etcdha_model::{ApiserverUrl, ClientUrl, NodeName};
+use etcdha_model::{ApiserverUrl, ClientUrl, EtcdUrl, Host, NodeName};
 use serde::{Deserialize, Serialize};
 
 /// An apiserver for requests about objects, with credentials.
@@ -74,4 +75,19 @@ pub struct EtcdUse {
     /// Its key on the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
+}
+
+impl EtcdUse {
+    /// The only server of an apiserver that reaches it at a loopback address, as kubeadm's does.
+    pub fn loopback_server(&self) -> Option<(EtcdUrl, SocketAddr)> {
+        let [server] = &self.flags.servers[..] else {
+            return None;
+        };
+        let ClientUrl(url) = server.parse().ok()?;
+        let address = match url.host {
+            Host::Ip(ip) if ip.is_loopback() => SocketAddr::new(ip, url.port),
+            _ => return None,
+        };
+        Some((url, address))
+    }
 }

@@ -156,7 +156,7 @@ fn restarts(plan: &Plan) -> Vec<String> {
             }
             Action::RestartMember(restart) => {
                 restarted.push(("etcd", on));
-                if restart.apiserver.is_some() {
+                if restart.restarts_apiserver() {
                     restarted.push(("the apiserver", on));
                 }
             }

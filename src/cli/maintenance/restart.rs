@@ -15,9 +15,9 @@ use crate::cli::session::Session;
 
 /// Restart members one at a time, the leader last
 ///
-/// An apiserver that uses only its own node's member is drained in the front ends, and restarts
-/// with it. The next member follows when this one commits writes and all hold the same data. After
-/// an interruption, the same command restarts only those that are left.
+/// An apiserver that uses only its own node's member is drained in the front ends, and uses
+/// another member meanwhile. The next member follows when this one commits writes and all hold the
+/// same data. After an interruption, the same command restarts only those that are left.
 ///
 /// If an etcd without Kubernetes has etcdha's units, --settings for all members first adds what a new
 /// one gets to etcd.extraArgs: compaction, and a name that only the certificates of peers have.

@@ -97,8 +97,8 @@ fn a_dry_run_shows_the_whole_plan_and_touches_nothing() {
     let json = expect(0, sandbox.run(&format!("{args} -o json")));
     let plan: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     assert_eq!(plan["command"], "restore data");
-    // Three hosts without an apiserver: build, stop, change, start; two waits and two checks.
-    assert_eq!(plan["steps"].as_array().unwrap().len(), 4 * 3 + 4);
+    // Three hosts without an apiserver: build, stop, change, start; four waits and two checks.
+    assert_eq!(plan["steps"].as_array().unwrap().len(), 4 * 3 + 6);
     assert_eq!(everything(&sandbox), before);
     let asked = expect(2, sandbox.run("restore s.db --timeout 1s"));
     assert!(asked.stderr.contains("--yes"), "{}", asked.stderr);

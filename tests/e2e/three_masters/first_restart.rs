@@ -32,7 +32,13 @@ fn it_waits_for_a_cordoned_node_and_drains_the_front_ends() {
     etcdha(masters, 0, "member add m1 --yes --no-restart");
     kubectl.run(&["uncordon", "m2"]).unwrap();
 
+    let apiserver = |name| {
+        let found = masters.host(name).check(&["pgrep", "-x", "kube-apiserver"]);
+        found.unwrap().stdout
+    };
+    let before = NAMES.map(apiserver);
     let said = etcdha(masters, 0, "member add m1 --yes");
+    assert_eq!(NAMES.map(apiserver), before, "{said}");
     assert_has(&said, "front end: drain");
     assert_has(&said, "m1 was restarted");
     let drains = "ls /var/lib/etcdha/frontend/restarting";
@@ -40,6 +46,15 @@ fn it_waits_for_a_cordoned_node_and_drains_the_front_ends() {
         shell(masters.host(name), &format!("test -z \"$({drains})\""));
     }
     masters.wait_healthy();
+
+    let m2 = masters.host("m2");
+    let firewall = "nft 'table inet test { chain out { type filter hook output priority 0; \
+                    oifname != lo tcp dport 2379 reject; }; }'";
+    shell(m2, firewall);
+    let said = etcdha(masters, 0, "member restart m2 --yes");
+    assert_has(&said, "the apiserver of m2 restarts too");
+    assert_ne!(apiserver("m2"), before[1]);
+    shell(m2, "nft delete table inet test");
 
     let copy = "cd /etc/kubernetes/manifests; cp etcd.yaml etcd.yaml.bak";
     shell(masters.host("m1"), copy);

@@ -263,6 +263,7 @@ fn a_failure_undoes_in_reverse_until_an_irreversible_step() {
 fn restore_plan() -> Plan {
     let pod = |name: &str| {
         Action::StopPod(StopPod {
+            release: None,
             path: format!("/{name}.yaml").into(),
             mode: 0o600,
             contents: String::new(),

@@ -3,15 +3,17 @@
 use etcdha_clients::etcd::{observe, observe_settled};
 use etcdha_host::files;
 use etcdha_host::node::Node;
+use etcdha_host::remote::relay::Route;
 use etcdha_host::systemd::{launch, property};
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::request::Query;
+use etcdha_model::{EtcdVersion, MemberId};
 use etcdha_steps::{FileExpectation, Outcome, RestartMember};
 
 use super::expectation::expect;
 use super::wait_apiserver::INTERVAL;
 use super::write_file::{restore, write};
-use super::{Operation, backup, static_pod};
+use super::{Operation, backup, relayed_restart, static_pod, stop_etcd};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::error::StepError;
@@ -30,12 +32,16 @@ impl Operation for RestartMember {
         on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
+        let mut view = None;
         if self.is_repair {
             ensure_still_down(context.node(on)?).await?;
         } else {
-            let view = observe_settled(context.access()?).await?.ignoring_nospace();
-            ensure_quorum_without(self, &view, on, self.spare)?;
+            let found = observe_settled(context.access()?).await?.ignoring_nospace();
+            ensure_quorum_without(self, view.insert(found), on, self.spare)?;
         }
+        let release = view
+            .as_ref()
+            .and_then(|view| running_release(view, self.id));
         let (node, file) = (context.node(on)?, &self.file);
         let (found, text) = (node.read(&file.path)?, file.contents.as_bytes());
         if self.unit.is_some() || found.as_deref().is_none_or(|found| found == text) {
@@ -43,7 +49,7 @@ impl Operation for RestartMember {
             for file in &self.more_files {
                 write(context, on, file)?;
             }
-            restart(self, context, on, progress).await?;
+            restart(self, context, on, release.as_ref(), progress).await?;
             return Ok(outcome);
         }
         // Only writing the manifest would keep the member down for 10 to 15 s.
@@ -55,16 +61,18 @@ impl Operation for RestartMember {
             text,
             backup::back_up(context, on, &file.path)?,
         );
-        let replace =
-            static_pod::replace(&context.hosts, node, &file.path, text, file.mode, progress);
-        static_pod::while_stopped(
-            &context.hosts,
-            node,
-            self.apiserver.as_deref(),
-            progress,
-            replace,
-        )
-        .await?;
+        let (hosts, release) = (&context.hosts, release.as_ref());
+        if let Some(route) = route(self, node, view.as_ref()).await {
+            relayed_restart::replace(self, context, node, (route, release), progress).await?;
+        } else {
+            let replace = async {
+                let present = (found.as_deref().unwrap_or_default(), file.mode);
+                static_pod::make_way(hosts, node, &file.path, present, release, progress).await?;
+                static_pod::write(hosts, node, &file.path, text, file.mode, progress).await
+            };
+            let apiserver = self.apiserver.as_deref();
+            static_pod::while_stopped(hosts, node, apiserver, progress, replace).await?;
+        }
         Ok(written.outcome(Vec::new()))
     }
 
@@ -101,6 +109,22 @@ impl Operation for RestartMember {
     }
 }
 
+fn running_release(view: &ClusterView, id: MemberId) -> Option<EtcdVersion> {
+    view.member(id)?.status.as_ref().ok()?.version.parse().ok()
+}
+
+/// Returns how the host's apiserver is relayed, if that is wanted and works.
+async fn route(step: &RestartMember, node: &Node, view: Option<&ClusterView>) -> Option<Route> {
+    let found = relayed_restart::find_route(node, step.relay.as_ref()?, view?, step.id).await;
+    let name = &node.name;
+    let warn = |why: &String| {
+        tracing::warn!(
+            "the apiserver of {name} restarts too, as it can't use another member: {why}"
+        );
+    };
+    found.inspect_err(warn).ok()
+}
+
 async fn roll_back(
     step: &RestartMember,
     context: &Context,
@@ -118,7 +142,7 @@ async fn roll_back(
         restore(context, on, file, &Outcome::Plain)?;
     }
     restore(context, on, &step.file, outcome)?;
-    restart(step, context, on, &drop).await?;
+    restart(step, context, on, None, &drop).await?;
     // The new process may have raised the version between the first look and its end.
     let Some(old) = &step.old_release else {
         return Ok(());
@@ -140,7 +164,7 @@ async fn roll_back(
     for (file, text) in new_files {
         files::write_atomic(node.path(&file.path), &text, file.mode)?;
     }
-    restart(step, context, on, &drop).await?;
+    restart(step, context, on, None, &drop).await?;
     Err(StepError::Message(RestartMember::data_is_upgraded(
         on, old, needed,
     )))
@@ -232,6 +256,7 @@ async fn restart(
     step: &RestartMember,
     context: &Context,
     on: &str,
+    release: Option<&EtcdVersion>,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
     let node = context.node(on)?;
@@ -240,7 +265,7 @@ async fn restart(
             // The next step must not take an answer of the old process for one of the new.
             let main_pid = || property(&node.host, unit, "MainPID");
             let old = main_pid()?;
-            launch(&node.host, "restart", unit)?;
+            stop_etcd::service(node, unit, release, || launch(&node.host, "restart", unit)).await?;
             let is_replaced = async || {
                 Ok((old == ["0"] || main_pid()? != old)
                     .ok_or_else(|| "the old process still runs".to_owned()))
@@ -260,7 +285,6 @@ mod tests {
     use std::time::Duration;
 
     use etcdha_clients::etcd::ClusterAccess;
-    use etcdha_model::{EtcdVersion, MemberId};
     use etcdha_steps::WriteFile;
 
     use super::*;
@@ -306,6 +330,7 @@ mod tests {
             spare: 0,
             pauses_writes: false,
             apiserver: None,
+            relay: None,
         };
         let is_written = || root.path().join("etcd.yaml").exists();
         let ran = step.run(&mut context, "m1", &drop).await;

@@ -1,9 +1,9 @@
 //! Runs the step [`SetService`].
 
-use etcdha_host::systemd::{is_stopped, launch, systemctl};
+use etcdha_host::systemd::{is_stopped, launch, reset_failed, systemctl};
 use etcdha_steps::{Outcome, SetService};
 
-use super::Operation;
+use super::{Operation, stop_etcd};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::error::StepError;
@@ -15,8 +15,18 @@ impl Operation for SetService {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let was_stopped = self.only_stops() && is_stopped(&context.node(on)?.host, &self.unit)?;
+        let (node, unit) = (context.node(on)?, self.unit.as_str());
+        let was_stopped = self.only_stops() && is_stopped(&node.host, unit)?;
+        let is_member = self.release.is_some() && self.only_stops() && !was_stopped;
+        if is_member {
+            let stop = || launch(&node.host, "stop", unit);
+            stop_etcd::service(node, unit, self.release.as_ref(), stop).await?;
+        }
         let outcome = set(context, on, self)?;
+        if is_member {
+            // A unit whose process was killed counts as failed.
+            reset_failed(&node.host, unit)?;
+        }
         Ok(if was_stopped {
             Outcome::Unchanged
         } else {

@@ -1,6 +1,6 @@
 //! Runs the step [`StartPod`].
 
-use etcdha_host::files;
+use etcdha_host::{files, stat};
 use etcdha_model::is_recorded_as;
 use etcdha_steps::{Outcome, StartPod};
 
@@ -17,9 +17,14 @@ impl Operation for StartPod {
         on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        let aside = stat::at(set_aside(context, node, &self.path))?;
+        if let Some(stopped) = aside.and_then(|it| it.modified) {
+            let text = self.contents.as_bytes();
+            static_pod::await_start_without_delay(node, &self.path, text, stopped).await?;
+        }
         let outcome = start(context, on, self)?;
-        static_pod::start_after_stop(&context.hosts, context.node(on)?, &self.path, progress)
-            .await?;
+        static_pod::start_after_stop(&context.hosts, node, &self.path, progress).await?;
         Ok(outcome)
     }
 

@@ -18,11 +18,12 @@ impl Operation for StopPod {
     ) -> Result<Outcome, StepError> {
         let outcome = copy_aside(context, on, self)?;
         let text = self.contents.as_bytes();
-        static_pod::stop(
+        static_pod::stop_member(
             &context.hosts,
             context.node(on)?,
             &self.path,
             text,
+            self.release.as_ref(),
             progress,
         )
         .await?;

@@ -160,6 +160,8 @@ pub struct RunningMember {
     pub release: Option<EtcdVersion>,
     /// True if it has a quorum.
     pub has_quorum: bool,
+    /// True if it is the leader.
+    pub is_leader: bool,
     /// The namespace that identifies its data, if the snapshot has one too.
     pub kube_system: Option<KubeSystem>,
 }

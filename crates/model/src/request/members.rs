@@ -1,7 +1,7 @@
 //! The requests that change the members.
 
 use super::PromoteRequest;
-use crate::{ApiserverUrl, NodeName};
+use crate::NodeName;
 
 /// The parameters of `member add`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,34 +39,10 @@ pub struct ExistingMembers {
     pub no_restart: bool,
     /// A later phase restarts them, so the plan need not warn.
     pub restart_follows: bool,
-    /// What `apply` adds if the restart is one of its phases.
-    pub in_apply: Option<RestartInApply>,
+    /// The restart is a phase of `apply`.
+    pub in_apply: bool,
     /// The member that is about to be removed.
     pub replaced: Option<NodeName>,
-}
-
-/// What `apply` knows about the restart beyond the facts.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RestartInApply {
-    /// The masters whose apiservers keep running while their members restart.
-    pub kubelet_redirects: Vec<KubeletRedirect>,
-}
-
-/// Points a master's kubelet at another apiserver for a while. A kubelet starts no static pod while
-/// its apiserver hangs, which that does without its only etcd member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KubeletRedirect {
-    pub node: NodeName,
-    /// The name of its Node.
-    pub node_name: String,
-    /// The master whose credentials etcdha uses to ask the apiservers.
-    pub admin: NodeName,
-    /// The server that the kubelet has before and afterwards.
-    pub usual: ApiserverUrl,
-    /// The master's own apiserver.
-    pub own: ApiserverUrl,
-    /// The server that the kubelet has meanwhile.
-    pub other: ApiserverUrl,
 }
 
 /// The parameters of `member remove`.

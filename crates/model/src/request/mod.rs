@@ -19,7 +19,7 @@ pub use certificates::{
     CertificateRequest, Existing, IssueRequest, Key, KeyChoice, KeysRequest, RotateOptions,
 };
 pub use command::{Argument, Command, Line};
-pub use members::{AddRequest, ExistingMembers, KubeletRedirect, RemoveRequest, RestartInApply};
+pub use members::{AddRequest, ExistingMembers, RemoveRequest};
 pub use tools::{FrontEndRequest, Query, SetupRequest, SnapshotRequest};
 pub use workflows::{Backup, RecoverOptions, RestoreMoment, RestoreOptions, WorkflowRequest};
 

@@ -3,20 +3,13 @@
 use etcdha_inventory::{EtcdSetup, RestartedBy};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::etcd::MemberView;
-use etcdha_model::{
-    ApiserverUrl, ClusterSpec, EtcdVersion, MemberId, MemberSpec, NodeName, Refusal, RefusalId,
-};
-use etcdha_steps::{
-    Action, ApiClient, KUBELET_CONF, Kubelet, RestartMember, SetServer, StartService, WaitApi,
-    WaitRestarted, WriteFile,
-};
+use etcdha_model::{ClusterSpec, EtcdVersion, MemberId, MemberSpec, NodeName, Refusal, RefusalId};
+use etcdha_steps::{Action, RestartMember, StartService, WaitRestarted, WriteFile};
 
 use super::guards::{VOTERS_FOR_A_TURN, ensure_one_manifest};
 use super::turns::Turn;
-use super::{MemberEdit, MemberHost, Rolling};
-use crate::credentials::admin_conf;
+use super::{Apiserver, MemberEdit, MemberHost, Rolling};
 use crate::guards::next_start::ensure_restart_keeps_members;
-use crate::request::KubeletRedirect;
 
 /// The restart of one member, as a command asks for it.
 #[derive(Debug)]
@@ -38,8 +31,8 @@ pub struct Restart<'a> {
     pub preparations: Vec<Action>,
     /// The steps that prove that the new process does what the command has restarted it for.
     pub proofs: Vec<Action>,
-    /// If this is set, an apiserver that depends on the member keeps running.
-    pub kubelet_redirect: Option<&'a KubeletRedirect>,
+    /// True if an apiserver that depends on the member needs a restart of its own.
+    pub with_apiserver: bool,
 }
 
 impl<'a> Restart<'a> {
@@ -65,54 +58,14 @@ impl<'a> Restart<'a> {
             restarted_by,
             preparations: Vec::new(),
             proofs: Vec::new(),
-            kubelet_redirect: None,
+            with_apiserver: false,
         }
     }
 }
 
-/// Longest wait for the apiserver that a kubelet is about to use, in seconds.
-const APISERVER_TIMEOUT: u64 = 120;
-
-/// Returns the actions before a member's restart, and those after it.
-pub(crate) fn redirection_actions(redirect: &KubeletRedirect) -> [[Action; 2]; 2] {
-    let KubeletRedirect {
-        usual, own, other, ..
-    } = redirect;
-    [
-        switch_kubelet(redirect, other, usual, other),
-        switch_kubelet(redirect, own, other, usual),
-    ]
-}
-
-/// Returns the actions that give a kubelet another server, once the apiserver at `ready` serves.
-fn switch_kubelet(
-    redirect: &KubeletRedirect,
-    ready: &ApiserverUrl,
-    from: &ApiserverUrl,
-    to: &ApiserverUrl,
-) -> [Action; 2] {
-    let api = ApiClient {
-        url: ready.clone(),
-        credentials: admin_conf(&redirect.admin),
-    };
-    let wait = WaitApi {
-        api: api.clone(),
-        deadline_seconds: APISERVER_TIMEOUT,
-    };
-    let step = SetServer {
-        path: KUBELET_CONF.into(),
-        from: from.clone(),
-        to: to.clone(),
-        kubelet: Some(Kubelet {
-            node: redirect.node_name.clone(),
-            api,
-        }),
-    };
-    [Action::WaitApi(wait), Action::SetServer(Box::new(step))]
-}
-
 impl Rolling<'_> {
-    /// Adds the turn in which a member restarts, together with an apiserver that depends on it.
+    /// Adds the turn in which a member restarts. An apiserver that depends on it is relayed to
+    /// another member, or else restarts too.
     pub fn restart(&mut self, restart: Restart<'_>) -> Result<(), Refusal> {
         self.ensure_restart_is_safe(&restart)?;
         let releases = self.releases_of(restart.name);
@@ -129,22 +82,19 @@ impl Rolling<'_> {
             proofs: restart.proofs,
         };
         let surroundings = self.situation.surroundings;
-        let mut stopped_apiserver = None;
-        if let Some(apiserver) = surroundings.dependent_apiserver(restart.name) {
-            if let Some(redirect) = restart.kubelet_redirect {
-                let [away, back] = redirection_actions(redirect);
-                turn.preparations.extend(away);
-                turn.proofs.extend(back);
-            } else {
-                // Only a kubelet needs the apiserver out of the way; systemd restarts etcd anyway.
-                let is_pod = restart.restarted_by == RestartedBy::Kubelet;
-                stopped_apiserver = is_pod.then(|| apiserver.wait.file.clone());
-                turn.proofs
-                    .push(Action::WaitApiserver(apiserver.wait.clone()));
-                turn.proofs
-                    .extend(apiserver.after_restart().filter(|_| is_pod));
-            }
-        }
+        let pauses_writes = self.quorum.voters < VOTERS_FOR_A_TURN;
+        let dependent = surroundings.dependent_apiserver(restart.name);
+        turn.proofs
+            .extend(dependent.map(|it| Action::WaitApiserver(it.wait.clone())));
+        // Only a kubelet needs the apiserver out of the way; systemd restarts etcd anyway.
+        let dependent = dependent.filter(|_| restart.restarted_by == RestartedBy::Kubelet);
+        let relayed =
+            dependent.filter(|it| it.can_be_relayed && !restart.with_apiserver && !pauses_writes);
+        turn.proofs.extend(
+            dependent
+                .and_then(Apiserver::after_restart)
+                .filter(|_| relayed.is_none()),
+        );
         let (unit, by_hand) = match restart.restarted_by {
             RestartedBy::Kubelet => (None, None),
             RestartedBy::Systemd(unit) => (Some(unit), None),
@@ -161,8 +111,9 @@ impl Rolling<'_> {
                 ignores_other_lists: self.policy.allow_quorum_risk,
                 unit,
                 spare: self.without_one().fault_tolerance().unwrap_or(0),
-                pauses_writes: self.quorum.voters < VOTERS_FOR_A_TURN,
-                apiserver: stopped_apiserver,
+                pauses_writes,
+                apiserver: dependent.map(|it| it.wait.file.clone()),
+                relay: relayed.map(|it| it.wait.etcd.clone()),
             })));
         if let Some(command) = by_hand {
             let commands = vec![command];
@@ -224,6 +175,7 @@ pub(crate) fn start_with_release(
         spare: 0,
         pauses_writes: false,
         apiserver: None,
+        relay: None,
     };
     Ok((start, wait))
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use etcdha_inventory::{ApiserverRow, Fact, Inventory, KubernetesView, Part, Releases};
-use etcdha_model::{ClientUrl, ClusterSpec, Host, NodeName, Refusal};
+use etcdha_model::{ClientUrl, Host, NodeName, Refusal};
 use etcdha_steps::{Action, SetDrained, Step, WaitApiserver};
 
 use super::controller_manager;
@@ -28,8 +28,10 @@ pub struct Surroundings {
 pub struct Apiserver {
     /// The step that waits for it.
     pub wait: WaitApiserver,
-    /// True if it uses only its node's member, and so has to restart with it: see `static_pod`.
+    /// True if it uses only its node's member.
     pub is_dependent: bool,
+    /// True if a relay on its host can stand in for that member during a restart.
+    pub can_be_relayed: bool,
     /// True if it is ready, with the etcd of its manifest.
     pub is_ready: bool,
     /// True if its next restart must be followed by one of the controller manager.
@@ -88,7 +90,7 @@ impl Surroundings {
     /// Takes only the facts on which the guards depend. A plan that is made with these drains nothing.
     pub(crate) fn without_front_ends(inventory: &Inventory, wait_seconds: u64) -> Self {
         let rows = inventory.apiserver_rows().iter();
-        let of_row = |row| Apiserver::of(inventory.declared.as_ref()?, row, wait_seconds);
+        let of_row = |row| Apiserver::of(inventory, row, wait_seconds);
         Self {
             kubernetes: inventory.kubernetes.clone(),
             releases: inventory
@@ -136,7 +138,8 @@ impl Apiserver {
     }
 
     /// Returns `None` if the node has no such pod, or there is no CA to verify it with.
-    fn of(spec: &ClusterSpec, row: &ApiserverRow, deadline_seconds: u64) -> Option<Self> {
+    fn of(inventory: &Inventory, row: &ApiserverRow, deadline_seconds: u64) -> Option<Self> {
+        let spec = inventory.declared.as_ref()?;
         let pod = row.pod.known()?;
         let target = pod.target.clone()?;
         let master = spec.member(&target.name)?;
@@ -144,7 +147,10 @@ impl Apiserver {
             *url == spec.client_url(master)
                 || master.addresses().any(|own| url.0.host == Host::Ip(own))
         };
+        let mut hosts = inventory.hosts.iter();
+        let can_run = hosts.any(|host| host.name == target.name && host.can_run());
         Some(Self {
+            can_be_relayed: can_run && pod.etcd.loopback_server().is_some(),
             is_ready: pod.is_in_effect && row.ready.is_ok(),
             had_recent_outage: pod.had_recent_outage,
             is_dependent: pod.etcd.dial.iter().all(is_own),

@@ -218,8 +218,8 @@ impl<'a> Rolling<'a> {
         }
         if self.policy.api_pause != ApiPause::LeaveToCaller {
             self.note(
-                "Each apiserver is out of service during its node's turn. Clients that use neither \
-                 the front end nor the Service kubernetes notice that.",
+                "Each apiserver pauses during its node's turn. Clients that use neither the front \
+                 end nor the Service kubernetes notice that.",
             );
         }
         if !drains.is_empty() {

@@ -32,7 +32,7 @@ impl CommandFacts for RotationFacts {
             Action::RestartProgram(restart) => restart_program(found, on, &restart.program),
             Action::RestartMember(restart) => {
                 restart_program(found, on, ETCD);
-                if restart.apiserver.is_some() {
+                if restart.restarts_apiserver() {
                     restart_program(found, on, APISERVER);
                 }
             }

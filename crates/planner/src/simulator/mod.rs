@@ -223,6 +223,7 @@ impl<F: CommandFacts> Simulator<F> {
             // These only wait or check.
             Action::WaitFrontend(_)
             | Action::WaitStopped(_)
+            | Action::WaitPeerPort(_)
             | Action::VerifyNoWrites(_)
             | Action::WaitRestored(_)
             | Action::WaitTried(_)

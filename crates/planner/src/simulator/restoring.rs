@@ -122,6 +122,7 @@ fn set_running(facts: &mut Restoring, on: Option<&NodeName>, runs: bool) {
             revision: Revision(expected.map_or(0, |it| it.current_revision)),
             release: None,
             has_quorum: false,
+            is_leader: false,
             kube_system: None,
         });
     }

@@ -67,6 +67,7 @@ pub(super) fn apply(setup: &mut NodeSetup, on: &NodeName, action: &Action, now: 
                     unit: reload.unit.clone(),
                     runs: true,
                     at_boot: true,
+                    release: None,
                 },
             );
         }
@@ -265,6 +266,7 @@ fn start_follower(setup: &mut NodeSetup, on: &NodeName, first: &FirstSegment, no
             unit: first.service.clone(),
             runs: true,
             at_boot: false,
+            release: None,
         },
     );
 }

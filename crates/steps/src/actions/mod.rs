@@ -118,6 +118,7 @@ mod wait_cluster_version;
 mod wait_component;
 mod wait_frontend;
 mod wait_lease;
+mod wait_peer_port;
 mod wait_published;
 mod wait_restarted;
 mod wait_restored;
@@ -250,6 +251,7 @@ pub use wait_cluster_version::WaitClusterVersion;
 pub use wait_component::WaitComponent;
 pub use wait_frontend::WaitFrontend;
 pub use wait_lease::WaitLease;
+pub use wait_peer_port::WaitPeerPort;
 pub use wait_published::WaitPublished;
 pub use wait_restarted::WaitRestarted;
 pub use wait_restored::{RestoredCluster, RestoredMember, WaitRestored};
@@ -436,6 +438,7 @@ actions! {
     ReplaceAddress(Box<ReplaceAddress>),
     /// Waits until a port speaks TLS.
     WaitTls(WaitTls),
+    WaitPeerPort(WaitPeerPort),
     /// Copies the files that all masters share to a new one.
     CopyFromMaster(CopyFromMaster),
     /// Runs `kubeadm init`, or some of its phases.

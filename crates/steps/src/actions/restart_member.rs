@@ -9,7 +9,7 @@ use etcdha_model::{EtcdVersion, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::Description;
-use crate::{Reversibility, WriteFile};
+use crate::{EtcdUse, Reversibility, WriteFile};
 
 /// A member and its new configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,9 +45,12 @@ pub struct RestartMember {
     #[serde(default)]
     pub pauses_writes: bool,
     /// The manifest of the host's apiserver, if that uses no other member. It is stopped during the
-    /// restart.
+    /// restart, unless it can be relayed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apiserver: Option<PathBuf>,
+    /// How that apiserver reaches etcd, if it is to go on serving through another member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay: Option<EtcdUse>,
 }
 
 impl fmt::Display for RestartMember {
@@ -61,7 +64,7 @@ impl fmt::Display for RestartMember {
         self.more_files
             .iter()
             .try_for_each(|file| write!(f, ", {}", file.what))?;
-        if self.apiserver.is_some() {
+        if self.restarts_apiserver() {
             f.write_str(", restart its apiserver")?;
         }
         self.unit
@@ -81,6 +84,11 @@ impl Description for RestartMember {
 }
 
 impl RestartMember {
+    /// True if the host's apiserver is sure to get a new process.
+    pub fn restarts_apiserver(&self) -> bool {
+        self.apiserver.is_some() && self.relay.is_none()
+    }
+
     /// Checks that a rollback may start the old release. `needed` is the oldest minor release that
     /// the database accepts, and `view` is what the members answer.
     ///

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use etcdha_model::EtcdVersion;
 use serde::{Deserialize, Serialize};
 
 use super::Description;
@@ -17,6 +18,9 @@ pub struct SetService {
     pub runs: bool,
     /// True to also enable or disable it at boot.
     pub at_boot: bool,
+    /// The release of etcd that it was seen to run, which decides how soon it may be killed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<EtcdVersion>,
 }
 
 impl fmt::Display for SetService {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use etcdha_model::EtcdVersion;
 use serde::{Deserialize, Serialize};
 
 use super::Description;
@@ -24,6 +25,9 @@ pub struct StopPod {
     /// back. `None` for an apiserver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_data: Option<PathBuf>,
+    /// The release of etcd that it was seen to run, which decides how soon it may be killed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<EtcdVersion>,
 }
 
 impl fmt::Display for StopPod {

@@ -196,7 +196,7 @@ impl Predicted for Phase {
     fn warns_without_steps(&self) -> bool {
         match &self.work {
             Work::Nodes(_) => true,
-            Work::Add(add) => add.existing.in_apply.is_some(),
+            Work::Add(add) => add.existing.in_apply,
             Work::Remove { .. } | Work::UseAllMembers | Work::Turns(_) => false,
         }
     }

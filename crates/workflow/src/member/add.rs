@@ -48,7 +48,7 @@ pub(crate) async fn observe(
     let spec = &request.spec;
     await_interrupted_restart(request, access).await;
     let sources = Sources {
-        expects_masters: request.existing.in_apply.is_some(),
+        expects_masters: request.existing.in_apply,
         ..Sources::for_change(Purpose::after(earlier), request, access)
     };
     let mut found = collect(sources, &[&add::NEEDS[..], &[Part::Runs]].concat()).with_etcd()?;

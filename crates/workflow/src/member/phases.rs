@@ -94,7 +94,7 @@ impl phases::Phase for Phase {
 
 impl Predicted for Phase {
     fn warns_without_steps(&self) -> bool {
-        matches!(self, Self::Add(request) if request.existing.in_apply.is_some())
+        matches!(self, Self::Add(request) if request.existing.in_apply)
     }
 
     async fn predict(

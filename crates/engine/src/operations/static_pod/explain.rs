@@ -6,7 +6,8 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use etcdha_host::node::{Node, pod_log};
+use etcdha_host::files::FileError;
+use etcdha_host::node::{Node, Process, pod_log};
 use etcdha_host::{files, stat, systemd};
 use etcdha_model::host::Reason;
 use etcdha_model::request::CertificateRequest;
@@ -135,6 +136,11 @@ pub(in crate::operations) fn has_exited(node: &Node, name: &str) -> bool {
     find(node, name).is_some_and(|pod| {
         has_crashed(&pod) && pod.processes().is_ok_and(|running| running.is_empty())
     })
+}
+
+/// Returns the processes of a host's etcd pod.
+pub(in crate::operations) fn running_etcd(node: &Node) -> Result<Vec<Process>, FileError> {
+    find(node, ETCD).map_or(Ok(Vec::new()), |pod| pod.processes())
 }
 
 /// Returns the fatal message with which a host's etcd pod exited, if any.

@@ -9,6 +9,7 @@
 //!   may also start the old container once more, if it was in the middle of syncing that pod.
 //! - A terminating apiserver closes its port at once, but serves open watches until the kubelet
 //!   kills it after 30 s.
+//! - A terminating etcd waits for its watches too: see `stop_etcd.rs`.
 //! - A pod that has to wait for its predecessor is retried only after 10 to 15 s.
 //! - The kubelet updates a static pod's mirror pod before it starts the pod. An apiserver whose
 //!   only etcd is that pod lets those requests hang for two minutes; a stopped one refuses them.
@@ -19,25 +20,23 @@
 //! Invariant: a process is signalled only if its mounts show that it is the container of that
 //! static pod, and only while the kubelet runs.
 
+mod ending;
 mod explain;
 mod pod;
 #[cfg(test)]
 mod tests;
 
-use std::net::IpAddr;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use etcdha_clients::apiserver::RunningApiserver;
+use ending::end;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, Process};
-use etcdha_host::processes::{self, Stop};
-use etcdha_host::tcp::probe;
-use etcdha_host::{Hosts, stat, systemd};
+use etcdha_host::{Hosts, probe, processes, stat, systemd};
 use etcdha_manifest::another_attempt;
-use etcdha_model::host::TcpProbeResult;
+use etcdha_model::EtcdVersion;
 pub(super) use explain::{
-    FirstExit, exit_of_etcd, explain, explain_running, has_exited, rejected_peer,
+    FirstExit, exit_of_etcd, explain, explain_running, has_exited, rejected_peer, running_etcd,
 };
 pub use explain::{etcd_failure, logged_by_pod};
 pub(super) use pod::{APISERVER, ETCD};
@@ -49,16 +48,6 @@ use crate::error::StepError;
 use crate::poll::Poll;
 
 const INTERVAL: Duration = Duration::from_millis(150);
-
-/// Time for the kubelet to send SIGTERM. A second one makes an apiserver exit before it has left
-/// the `kubernetes` Service.
-const KUBELET_STOP_DELAY: Duration = Duration::from_secs(2);
-
-/// The kubelet's default grace period.
-const GRACE: Duration = Duration::from_secs(30);
-
-/// Time for requests in flight once an apiserver has closed its port.
-const DRAIN: Duration = Duration::from_secs(1);
 
 /// Time for a working kubelet to clean up after a pod whose process has ended.
 const CLEANUP: Duration = Duration::from_secs(5);
@@ -109,8 +98,21 @@ pub(super) async fn stop(
     text: &[u8],
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
+    stop_member(hosts, node, path, text, None, progress).await
+}
+
+/// As [`stop`], for an etcd that may have been seen to run a `release`.
+pub(super) async fn stop_member(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    text: &[u8],
+    release: Option<&EtcdVersion>,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
     files::remove(node.path(path))?;
     if let Some(pod) = Pod::of(node, path, text)? {
+        let pod = pod.running(release);
         end(hosts, &pod, &pod.processes()?, progress).await?;
     }
     Ok(())
@@ -268,13 +270,65 @@ pub(super) async fn replace_through(
     mode: u32,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
-    if let Some(pod) = retire(hosts, node, path, fallback, mode, progress).await?
-        && until(CLEANUP, async || matches!(pod.lingers(), Ok(false))).await
-    {
-        sleep(NAME_RELEASE).await;
+    make_way(hosts, node, path, (fallback, mode), None, progress).await?;
+    write(hosts, node, path, text, mode, progress).await
+}
+
+/// The first half of [`replace_through`], for an etcd that may have been seen to run a `release`.
+/// [`write`] must follow at once.
+pub(super) async fn make_way(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    fallback: (&[u8], u32),
+    release: Option<&EtcdVersion>,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    if let Some(pod) = retire(hosts, node, path, fallback, release, progress).await? {
+        await_free_name(&pod, None).await?;
     }
+    Ok(())
+}
+
+/// Writes a manifest, and sees to it that its pod starts.
+pub(super) async fn write(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    text: &[u8],
+    mode: u32,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
     let write = || Ok(files::write_atomic(node.path(path), text, mode)?);
     change(hosts, node, path, progress, write).await
+}
+
+/// Waits until a manifest with this text would start at once. Its predecessor was removed at
+/// `stopped`, by the host's clock.
+pub(super) async fn await_start_without_delay(
+    node: &Node,
+    path: &Path,
+    text: &[u8],
+    stopped: SystemTime,
+) -> Result<(), FileError> {
+    match Pod::of(node, path, text)? {
+        Some(pod) if !pod.instances()?.is_empty() => await_free_name(&pod, Some(stopped)).await,
+        _ => Ok(()),
+    }
+}
+
+/// Waits until the kubelet has forgotten a pod that was `stopped` earlier, or else just now. A kubelet
+/// that deletes no pod gets no more time than a working one needs.
+async fn await_free_name(pod: &Pod<'_>, stopped: Option<SystemTime>) -> Result<(), FileError> {
+    let clock = probe::clock(&pod.node.host)?;
+    let age = |time| clock.now().duration_since(time).unwrap_or_default();
+    let is_free = async || {
+        matches!(pod.lingers(), Ok(false))
+            && (pod.last_cleanup()).is_ok_and(|time| time.is_none_or(|it| age(it) >= NAME_RELEASE))
+    };
+    let passed = stopped.map_or(Duration::ZERO, age);
+    until((CLEANUP + NAME_RELEASE).saturating_sub(passed), is_free).await;
+    Ok(())
 }
 
 /// Gives the manifest at `path` a new process. With the API down, a kubelet is slow to replace a
@@ -326,15 +380,14 @@ pub(super) async fn while_stopped<T>(
     let (Some(text), Some(mode)) = (manifest_at(node, path)?, node.mode(path)?) else {
         return work.await;
     };
-    if retire(hosts, node, path, &text, mode, progress)
+    if retire(hosts, node, path, (&text, mode), None, progress)
         .await?
         .is_none()
     {
         return work.await;
     }
     let done = work.await;
-    let write = || Ok(files::write_atomic(node.path(path), &text, mode)?);
-    let started = change(hosts, node, path, progress, write).await;
+    let started = write(hosts, node, path, &text, mode, progress).await;
     done.and_then(|done| started.map(|()| done))
 }
 
@@ -344,11 +397,11 @@ async fn retire<'a>(
     hosts: &Hosts,
     node: &'a Node,
     path: &Path,
-    text: &[u8],
-    mode: u32,
+    (text, mode): (&[u8], u32),
+    release: Option<&EtcdVersion>,
     progress: &dyn Fn(Progress),
 ) -> Result<Option<Pod<'a>>, StepError> {
-    if let Some(pod) = Pod::read(node, path)?
+    if let Some(pod) = Pod::read(node, path)?.map(|pod| pod.running(release))
         && let running @ [_, ..] = &pod.processes()?[..]
         && may_signal(node)?
         && let Ok(Ok(interim)) = str::from_utf8(text).map(another_attempt)
@@ -358,66 +411,6 @@ async fn retire<'a>(
         return Ok(Some(pod));
     }
     Ok(None)
-}
-
-/// Ends the processes of a pod that is no longer wanted, if they can be signalled.
-async fn end(
-    hosts: &Hosts,
-    pod: &Pod<'_>,
-    old: &[Process],
-    progress: &dyn Fn(Progress),
-) -> Result<(), FileError> {
-    if old.is_empty() || !may_signal(pod.node)? {
-        return Ok(());
-    }
-    for process in old {
-        progress(Progress::note(format!("stopping process {}", process.pid)));
-        let is_gone = || {
-            pod.processes()
-                .is_ok_and(|now| !now.iter().any(|it| it.is_same(process)))
-        };
-        let address = listen_address(process);
-        let is_closed = async || match address {
-            Some((ip, port)) => {
-                probe(hosts, ip, port, DRAIN).await == TcpProbeResult::Refused || is_gone()
-            }
-            None => is_gone(),
-        };
-        let send = |stop| {
-            if let Err(error) = processes::stop(&pod.node.host, process, stop) {
-                tracing::warn!("{}: {error}: {}", pod.node.name, error.source);
-            }
-        };
-        let (before_term, before_kill) = timeouts(&pod.program, process);
-        if !until(before_term, &is_closed).await {
-            send(Stop::Terminate);
-            until(before_kill, &is_closed).await;
-        }
-        if !until(DRAIN, async || is_gone()).await {
-            send(Stop::Kill);
-            until(CLEANUP, async || is_gone()).await;
-        }
-    }
-    Ok(())
-}
-
-/// How long a process may go on serving before SIGTERM, and after it.
-fn timeouts(program: &str, process: &Process) -> (Duration, Duration) {
-    // Such an apiserver keeps its port open until load balancers have noticed.
-    let mut words = process.argv.iter();
-    let delays = words.any(|word| word.starts_with("--shutdown-delay-duration"));
-    match program {
-        APISERVER if delays => (GRACE, GRACE),
-        APISERVER => (KUBELET_STOP_DELAY, KUBELET_STOP_DELAY),
-        _ => (KUBELET_STOP_DELAY, GRACE),
-    }
-}
-
-/// Where an apiserver listens, if its flags say so.
-fn listen_address(process: &Process) -> Option<(IpAddr, u16)> {
-    let mark = RunningApiserver::of(process.pid, &process.argv)?.identity;
-    let port = mark.secure_port.as_deref().unwrap_or("6443");
-    Some((mark.advertise_address?.parse().ok()?, port.parse().ok()?))
 }
 
 /// Without a kubelet, nothing would start the pod again, not even after a rollback.

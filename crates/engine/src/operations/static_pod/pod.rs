@@ -13,6 +13,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, Process, pod_log};
 use etcdha_host::stat;
 use etcdha_manifest::pod::{Container, StaticPod};
+use etcdha_model::EtcdVersion;
 
 pub(in crate::operations) const ETCD: &str = "etcd";
 pub(in crate::operations) const APISERVER: &str = "kube-apiserver";
@@ -32,6 +33,8 @@ pub(super) struct Pod<'a> {
     pub(super) program: String,
     pub(super) name: String,
     pub(super) container: String,
+    /// The release of etcd that its process was seen to run.
+    pub(super) release: Option<EtcdVersion>,
     /// The arguments of its process, if the manifest determines them. Programs other than etcd and
     /// kube-apiserver may fork or rewrite theirs.
     arguments: Option<Vec<String>>,
@@ -94,10 +97,19 @@ impl<'a> Pod<'a> {
             program: program.to_owned(),
             name: parsed.name().to_owned(),
             container: container.name.value.clone(),
+            release: None,
             arguments: is_literal.then_some(words),
             longer: Vec::new(),
             prefix: log_prefix(&parsed),
         })
+    }
+
+    /// The same pod, whose etcd may have been seen to run a release.
+    pub(super) fn running(self, release: Option<&EtcdVersion>) -> Self {
+        Self {
+            release: release.cloned(),
+            ..self
+        }
     }
 
     pub(super) fn instances(&self) -> Result<Vec<Instance>, FileError> {
@@ -185,6 +197,11 @@ impl<'a> Pod<'a> {
             }
         }
         Ok(false)
+    }
+
+    /// When the kubelet has last removed or made the directory of any pod, by the host's clock.
+    pub(super) fn last_cleanup(&self) -> Result<Option<SystemTime>, FileError> {
+        readable(self.node.modified(Path::new(KUBELET_PODS)))
     }
 
     /// The logs of containers that started since the manifest was written, newest first.

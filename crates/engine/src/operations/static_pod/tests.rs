@@ -183,6 +183,7 @@ async fn no_step_takes_the_log_of_a_stopped_pod_for_the_start_of_its_manifest() 
         mode: 0o644,
         contents: text.clone(),
         old_data: None,
+        release: None,
     };
     let undo = stop.undo(&context, "m1", &Outcome::Plain);
     assert!(tokio::time::timeout(INTERVAL * 2, undo).await.is_err());

@@ -15,7 +15,6 @@ use super::plan::Builder;
 use super::preflight::voters_at_end;
 use crate::guards::health::at_risk_advice;
 use crate::guards::next_start::{FORCE_RULE, bootstrap_warning};
-use crate::request::KubeletRedirect;
 use crate::rolling::{ApiPause, Policy, Restart, Rolling, Situation, Surroundings};
 use crate::simulator::members_after;
 
@@ -87,7 +86,7 @@ impl<'a> Builder<'a> {
                 self.steps.extend(restarts.steps);
                 Ok([self.bootstrap_notes(true), restarts.notes].concat())
             }
-            Err(refusal) if !self.steps.is_empty() || self.request.existing.in_apply.is_some() => {
+            Err(refusal) if !self.steps.is_empty() || self.request.existing.in_apply => {
                 tracing::info!(refusal = %refusal.id, "postponing the restart of the members that could bootstrap");
                 self.steps.extend(surroundings.leftover_drains());
                 let reason = format!("{POSTPONED}: {}.", refusal.what);
@@ -166,16 +165,8 @@ impl<'a> Builder<'a> {
             // The edit that sets the state also removes this flag.
             flags: [(FORCE_FLAG.to_owned(), None)].into(),
             proofs: vec![Action::WaitPublished(wait)],
-            kubelet_redirect: self.redirect_of(config),
             ..Restart::new(&config.node, listed, config.pod.as_ref()?, file)
         })
-    }
-
-    fn redirect_of(&self, config: &MemberConfig) -> Option<&'a KubeletRedirect> {
-        let redirects = &self.request.existing.in_apply.as_ref()?.kubelet_redirects;
-        redirects
-            .iter()
-            .find(|redirect| redirect.node == config.node)
     }
 
     /// Returns the notes on what the restarts affect, and on members that could still bootstrap a
@@ -205,10 +196,10 @@ impl<'a> Builder<'a> {
         let node = &config.node;
         let surroundings = self.facts.surroundings.as_ref();
         let apiserver = surroundings.and_then(|found| found.dependent_apiserver(node));
-        let effect = match (apiserver, self.redirect_of(config)) {
-            (Some(_), Some(_)) => "Requests to its apiserver wait meanwhile",
-            (Some(_), None) => "Its apiserver uses no other member, and restarts with it",
-            (None, _) => "The other members keep serving",
+        let effect = match apiserver {
+            Some(it) if it.can_be_relayed => "Its apiserver uses another member meanwhile",
+            Some(_) => "Its apiserver uses no other member, and restarts with it",
+            None => "The other members keep serving",
         };
         format!(
             "At the end {node}'s etcd restarts, so that it can't bootstrap a second cluster on an \

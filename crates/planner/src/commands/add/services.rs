@@ -79,6 +79,7 @@ impl Builder<'_> {
                     unit: self.unit_name(),
                     runs: false,
                     at_boot: false,
+                    release: None,
                 };
                 self.push(on, Action::SetService(stop));
             }
@@ -104,6 +105,7 @@ impl Builder<'_> {
                 unit,
                 runs: true,
                 at_boot,
+                release: None,
             });
         }
         let commands = if at_boot {

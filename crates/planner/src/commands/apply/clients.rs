@@ -13,7 +13,6 @@ use etcdha_steps::{
 use super::endpoint::shared_endpoint;
 use super::kube_proxy;
 use crate::credentials::admin_conf;
-use crate::request::KubeletRedirect;
 
 /// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
 /// certificate looks again every minute.
@@ -114,37 +113,6 @@ pub fn wait(facts: &ClusterNodes, node: &NodeFacts, url: ApiserverUrl, seconds: 
         deadline_seconds: seconds,
     };
     Step::new(&node.member.name, Action::WaitApi(wait)).independent()
-}
-
-/// Lets a master's kubelet use another master, and then the server that [`plan`] leaves it with. If
-/// a run is killed in between, the next one's [`plan`] points it at the endpoint.
-pub fn redirect_kubelet(
-    spec: &ClusterSpec,
-    facts: &ClusterNodes,
-    node: &NodeFacts,
-) -> Option<KubeletRedirect> {
-    let mut files = node.kubeconfigs.iter();
-    // The next run could not restore the operator's own proxy.
-    let (_, server) = files.find(|(path, url)| *path == KUBELET_CONF && !url.host.is_loopback())?;
-    let endpoint = shared_endpoint(spec)?;
-    let usual = ApiserverUrl::from(if stays(spec, node, KUBELET_CONF, server) {
-        server
-    } else {
-        &endpoint
-    });
-    let name = &node.member.name;
-    let others = facts.masters().filter(|master| master.member.name != *name);
-    let other = others.min_by_key(|master| master.member.name != facts.source)?;
-    let [own, other] = [node, other]
-        .map(|master| ApiserverUrl::https(Host::Ip(master.member.address), spec.apiserver.port));
-    Some(KubeletRedirect {
-        node: name.clone(),
-        node_name: node.node_name().to_owned(),
-        admin: facts.source.clone(),
-        usual,
-        own,
-        other,
-    })
 }
 
 /// A master's kubelet may use its own apiserver, as kubeadm arranges since 1.33. One that has no Node

@@ -202,6 +202,7 @@ pub fn plan(spec: &ClusterSpec, hosts: &[EtcdHost], part: Part) -> Result<Vec<St
                     .into_owned(),
                 runs: true,
                 at_boot: true,
+                release: None,
             })),
             // Otherwise members with empty disks could bootstrap a second cluster.
             Part::Verify

@@ -30,7 +30,7 @@
 //! 16. Proxies start, add-ons are applied, and CoreDNS is spread. All nodes have the CA by now, and
 //!     the new ones take pods.
 //! 17. A stacked member that could bootstrap a second cluster restarts. The front ends drain its
-//!     apiserver, which keeps running, and its kubelet uses another one. With an external etcd, the
+//!     apiserver, which goes on serving through another member. With an external etcd, the
 //!     apiservers that lack a member are repointed instead, while the new apiservers serve.
 //! 18. An apiserver that a killed run has left drained is used again.
 //! 19. Each absent node is drained, loses its member, and is reset. Its successors are there by now.
@@ -56,12 +56,12 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, Topology};
 
 use super::etcd_changes::{self, EtcdChange};
 use super::stage::Stage;
-use super::{ApplyFacts, absent, clients};
+use super::{ApplyFacts, absent};
 use crate::Options;
 use crate::commands::add::is_restart_due;
 use crate::guards::health::ensure_user_is_accepted;
 use crate::guards::known::require_cluster;
-use crate::request::{AddRequest, RestartInApply};
+use crate::request::AddRequest;
 
 /// The parts of the inventory that [`of_apply`] reads, besides the nodes.
 pub const NEEDS: [Part; 4] = [Part::Etcd, Part::Setups, Part::StartFiles, Part::NextStarts];
@@ -282,8 +282,7 @@ fn growth(
         _ if options.existing.no_restart => None,
         Topology::Stacked => {
             let has_all = masters == spec.control_planes().count() && masters > 2;
-            (has_all && (grows || has_due_restart))
-                .then(|| Work::Add(restart(spec, facts, options)))
+            (has_all && (grows || has_due_restart)).then(|| Work::Add(restart(facts, options)))
         }
         // With a member down, a repoint would be refused, and with it all other phases.
         Topology::External => (grows || view.members.iter().all(MemberView::is_healthy))
@@ -340,16 +339,13 @@ fn joining(
 }
 
 /// Adding members that vote already only performs the restarts that are due.
-fn restart(spec: &ClusterSpec, facts: &ClusterNodes, options: &AddRequest) -> AddRequest {
+fn restart(facts: &ClusterNodes, options: &AddRequest) -> AddRequest {
     let mut restart = options.clone();
     restart.names = facts
         .masters()
         .map(|master| master.member.name.clone())
         .collect();
-    let redirect = |node| clients::redirect_kubelet(spec, facts, node);
-    restart.existing.in_apply = Some(RestartInApply {
-        kubelet_redirects: facts.masters().filter_map(redirect).collect(),
-    });
+    restart.existing.in_apply = true;
     restart
 }
 

@@ -218,25 +218,11 @@ fn what_a_killed_run_has_left_is_finished() {
 }
 
 #[test]
-fn a_redirected_kubelet_returns_even_after_a_killed_run() {
-    let redirect = |facts: &ClusterNodes| {
-        let found = clients::redirect_kubelet(&spec(), facts, &facts.nodes[0])?;
-        let actions = crate::rolling::restart::redirection_actions(&found).concat();
-        Some(Vec::from_iter(actions.iter().map(ToString::to_string)).join("\n"))
-    };
-    insta::assert_snapshot!(redirect(&stock()).unwrap(), @r"
-    wait for 10.0.0.12:6443 (≤ 2m)
-    restart the kubelet with 10.0.0.12
-    wait for 10.0.0.11:6443 (≤ 2m)
-    restart the kubelet with 10.0.0.11
-    ");
+fn a_kubelet_that_uses_another_master_gets_the_endpoint() {
     let mut facts = finished();
     let back = "restart the kubelet with api.prod.internal";
     join(&mut facts.nodes[0], "10.0.0.12:6443", true);
     assert!(steps(&facts).contains(&format!("m1 {back}")));
-    assert!(redirect(&facts).unwrap().ends_with(back));
-    join(&mut facts.nodes[0], "127.0.0.1:8443", true);
-    assert_eq!(redirect(&facts), None);
 }
 
 #[test]

@@ -81,12 +81,11 @@ impl Draft<'_> {
             let name = &member.spec.name;
             if self.due.remove(&(name.clone(), ETCD)) {
                 let edit = self.edits.remove(name).unwrap_or_default();
-                rolling.restart(member.restart(&observed.options, &edit)?)?;
-                if observed.surroundings.dependent_apiserver(name).is_some()
+                let mut restart = member.restart(&observed.options, &edit)?;
+                restart.with_apiserver = observed.surroundings.dependent_apiserver(name).is_some()
                     && member.host()?.setup.service.is_none()
-                {
-                    self.due.remove(&(name.clone(), APISERVER));
-                }
+                    && self.due.remove(&(name.clone(), APISERVER));
+                rolling.restart(restart)?;
             }
         }
         for name in self

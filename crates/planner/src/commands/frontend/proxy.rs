@@ -45,6 +45,7 @@ fn stop(kind: ProxyKind) -> Action {
         unit: unit_name(kind),
         runs: false,
         at_boot: true,
+        release: None,
     })
 }
 

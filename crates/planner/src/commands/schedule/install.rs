@@ -290,6 +290,7 @@ fn follower_actions(host: &ScheduleHost, changes: bool, wait: Duration) -> Vec<(
             unit: FOLLOWER.to_owned(),
             runs,
             at_boot: true,
+            release: None,
         })
     };
     let has_worked = |follower: &Follower| {
@@ -412,6 +413,7 @@ fn set_timer(runs: bool) -> Action {
         unit: TIMER.to_owned(),
         runs,
         at_boot: true,
+        release: None,
     })
 }
 

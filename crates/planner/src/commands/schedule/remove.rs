@@ -121,6 +121,7 @@ fn set_running(host: &JobHost, unit: &str, runs: bool) -> Step {
         unit: unit.to_owned(),
         runs,
         at_boot: false,
+        release: None,
     };
     Step::new(&host.name, Action::SetService(step))
 }
@@ -202,6 +203,7 @@ fn stops(host: &InstalledSchedule) -> Vec<Action> {
             unit: unit.to_owned(),
             runs: false,
             at_boot,
+            release: None,
         })
     };
     due.map(stop).collect()

@@ -430,6 +430,7 @@ impl Builder<'_> {
                         unit: unit.to_owned(),
                         runs,
                         at_boot: false,
+                        release: None,
                     }),
                 );
             }

@@ -269,7 +269,7 @@ fn dead_members_leave_before_new_ones_join_and_healthy_ones_after() {
             Work::Remove { who, absent } => {
                 Some(format!("remove {who}, absent: {}", absent.is_some()))
             }
-            Work::Add(add) if add.existing.in_apply.is_some() => Some("restart".to_owned()),
+            Work::Add(add) if add.existing.in_apply => Some("restart".to_owned()),
             Work::Add(add) => Some(format!("add {}", add.names[0])),
             _ => None,
         });

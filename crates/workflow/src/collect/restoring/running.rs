@@ -78,6 +78,7 @@ async fn query(
         revision: status.revision,
         release: status.version.parse().ok(),
         has_quorum,
+        is_leader: status.leader == Some(status.member_id),
         kube_system,
     }))
 }

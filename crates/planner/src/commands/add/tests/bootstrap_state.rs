@@ -9,7 +9,7 @@ use crate::Planning;
 use crate::commands::add::facts::Facts;
 use crate::commands::add::plan::plan;
 use crate::commands::restart_guard_tests::with_apiservers;
-use crate::request::{AddRequest, RestartInApply};
+use crate::request::AddRequest;
 
 fn planned(change: fn(&mut Planning<AddRequest>, &mut Facts)) -> Plan {
     let mut request = request();
@@ -88,7 +88,7 @@ fn a_cordoned_node_postpones_the_restart_but_not_the_growth() {
     let growth = planned(|_, facts| set_node_of_m2(facts, NodeState::Cordoned));
     assert!(lines(&growth).concat().contains("promote"));
     let in_apply = planned(|request, facts| {
-        request.existing.in_apply = Some(RestartInApply::default());
+        request.existing.in_apply = true;
         let members = [member("m2", 12, false), member("m3", 13, false)];
         facts.view.members.extend(members);
         facts.joining.hosts.clear();

@@ -37,6 +37,7 @@ pub(super) fn set_unit(runs: bool) -> Action {
         unit: UNIT.to_owned(),
         runs,
         at_boot: true,
+        release: None,
     })
 }
 

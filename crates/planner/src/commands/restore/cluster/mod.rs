@@ -14,6 +14,7 @@ mod encryption;
 mod kubelets;
 mod late_writes;
 mod loss;
+mod members;
 mod notes;
 mod plan;
 mod preflight;

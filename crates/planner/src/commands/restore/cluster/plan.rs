@@ -8,7 +8,7 @@
 //! Every earlier step is planned even if a previous run has done it: a step that finds its work
 //! done changes nothing, and can still be undone.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use etcdha_inventory::Inventory;
 use etcdha_inventory::apiserver_manifest::{ApiserverManifest, FoundManifest};
@@ -18,9 +18,9 @@ use etcdha_manifest::patch::{Edit, patch};
 use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
 use etcdha_model::{ClusterId, NodeName, Refusal, RefusalId, advice};
 use etcdha_steps::{
-    Action, ApiserverTarget, DataSwap, Plan, RestoredCluster, RewriteEncrypted, SetService,
-    StageData, StartPod, StartService, Step, StopPod, StopService, Target, VerifyRestored,
-    VerifyWriteThrough, WaitApiserver, WaitRestored, WaitStopped,
+    Action, ApiserverTarget, DataSwap, Plan, RestoredCluster, RewriteEncrypted, StageData,
+    StartPod, Step, StopPod, Target, VerifyRestored, VerifyWriteThrough, WaitApiserver,
+    WaitRestored, WaitStopped,
 };
 
 use super::loss::Comparison;
@@ -30,7 +30,7 @@ use super::stages::{
     ensure_backup_path_free, ensure_free_space, ids, restored_members, stages, validated_snapshot,
 };
 use super::{
-    COMMAND, ClusterRestore, access, bootstrap_guard, encryption, kubelets, late_writes,
+    COMMAND, ClusterRestore, access, bootstrap_guard, encryption, kubelets, late_writes, members,
     retired_cas, retired_keys,
 };
 use crate::commands::apply::clients::api_of;
@@ -206,25 +206,6 @@ impl Builder<'_> {
             })
     }
 
-    fn member_stops(&self) -> Vec<Step> {
-        let mut stops = Vec::new();
-        for (member, stage) in self.members() {
-            let before = stage.swap.data_dir.before.as_path();
-            let stop = match (&member.supervisor, pod(member)) {
-                (_, Some(pod)) => stop_pod(&pod.path, pod.mode, &pod.text, Some(before)),
-                (
-                    Some(MemberSupervisor::Service {
-                        unit, is_managed, ..
-                    }),
-                    _,
-                ) => set_service(unit, *is_managed, false),
-                _ => continue,
-            };
-            stops.push(Step::new(&member.name, stop));
-        }
-        stops
-    }
-
     /// Plans the whole restore.
     fn all(&self) -> Result<Vec<Step>, Refusal> {
         let mut steps = Vec::new();
@@ -233,8 +214,7 @@ impl Builder<'_> {
             steps.push(Step::new(&member.name, stage).independent());
         }
         for (seen, manifest, _) in self.apiservers() {
-            let stop = stop_pod(&manifest.path, manifest.mode, &manifest.text, None);
-            steps.push(Step::new(&seen.name, stop));
+            steps.push(stop_apiserver(&seen.name, manifest, &manifest.text));
         }
         let targets: Vec<_> = self
             .apiservers()
@@ -246,11 +226,7 @@ impl Builder<'_> {
                 self.wait_stopped(targets, Vec::new()),
             ));
         }
-        // The first stop runs alone, so all of them wait until every host has its new data. Without
-        // Kubernetes, no other step comes between.
-        let mut stops = self.member_stops().into_iter();
-        steps.extend(stops.next());
-        steps.extend(stops.map(Step::independent));
+        steps.extend(members::stops(self.observed, self.stages));
         let swaps = self.members();
         let swaps = swaps.map(|(member, stage)| (member.name.clone(), stage.swap.clone()));
         steps.push(Step::new(
@@ -269,24 +245,7 @@ impl Builder<'_> {
             let swap = Action::SwapData(Box::new(stage.swap.clone()));
             steps.push(Step::new(&member.name, swap));
         }
-        for (member, stage) in self.members() {
-            let start = match (&member.supervisor, pod(member)) {
-                (_, Some(pod)) => Action::StartPod(StartPod {
-                    path: pod.path.clone(),
-                    mode: pod.mode,
-                    contents: with_next_attempt(&member.name, &bootstrap_guard::manifest(pod))?,
-                    member: Some(Box::new(stage.swap.clone())),
-                }),
-                (
-                    Some(MemberSupervisor::Service {
-                        unit, is_managed, ..
-                    }),
-                    _,
-                ) => set_service(unit, *is_managed, true),
-                _ => continue,
-            };
-            steps.push(Step::new(&member.name, start).independent());
-        }
+        steps.extend(members::starts(self.observed, self.stages)?);
         steps.push(Step::new(Target::Cluster, self.wait_restored()));
         steps.push(Step::new(
             Target::Cluster,
@@ -317,6 +276,7 @@ impl Builder<'_> {
                 });
                 steps.push(Step::new(&member.name, start));
             }
+            steps.extend(members::start_if_stopped(self.observed, member));
         }
         let is_ours = |name: &NodeName| {
             let mut running = self.observed.running.iter();
@@ -399,10 +359,7 @@ impl Builder<'_> {
             };
             let stopped = self.wait_stopped(vec![target.clone()], Vec::new());
             steps.extend([
-                Step::new(
-                    &seen.name,
-                    stop_pod(&manifest.path, manifest.mode, &text, None),
-                ),
+                stop_apiserver(&seen.name, manifest, &text),
                 Step::new(Target::Cluster, stopped),
                 removal,
                 start_apiserver(&seen.name, manifest, &text)?,
@@ -474,6 +431,18 @@ impl Builder<'_> {
     }
 }
 
+/// Stops an apiserver whose manifest has this `text`.
+fn stop_apiserver(name: &NodeName, manifest: &ApiserverManifest, text: &str) -> Step {
+    let stop = StopPod {
+        path: manifest.path.clone(),
+        mode: manifest.mode,
+        contents: text.to_owned(),
+        old_data: None,
+        release: None,
+    };
+    Step::new(name, Action::StopPod(stop))
+}
+
 /// Starts an apiserver whose manifest last had this `text`.
 fn start_apiserver(
     name: &NodeName,
@@ -489,35 +458,10 @@ fn start_apiserver(
     Ok(Step::new(name, Action::StartPod(start)))
 }
 
-fn set_service(unit: &str, is_managed: bool, runs: bool) -> Action {
-    match (is_managed, runs) {
-        (true, _) => Action::SetService(SetService {
-            unit: unit.to_owned(),
-            runs,
-            at_boot: false,
-        }),
-        (false, true) => Action::StartService(StartService {
-            commands: vec![format!("systemctl start {unit}")],
-        }),
-        (false, false) => Action::StopService(StopService {
-            commands: vec![format!("systemctl stop {unit}")],
-        }),
-    }
-}
-
-fn stop_pod(path: &Path, mode: u32, text: &str, old_data: Option<&Path>) -> Action {
-    Action::StopPod(StopPod {
-        path: path.to_owned(),
-        mode,
-        contents: text.to_owned(),
-        old_data: old_data.map(Path::to_owned),
-    })
-}
-
 /// Increments the attempt annotation. A static pod's UID is a hash of its manifest, and the kubelet
 /// remembers how often a pod has crashed. After a disaster it has, so the kubelet would back off
 /// for up to five minutes.
-fn with_next_attempt(name: &NodeName, text: &str) -> Result<String, Refusal> {
+pub(super) fn with_next_attempt(name: &NodeName, text: &str) -> Result<String, Refusal> {
     let attempt = attempt_of(text).unwrap_or(1).saturating_add(1);
     let edit = Edit::SetAnnotation {
         key: ATTEMPT_ANNOTATION.to_owned(),

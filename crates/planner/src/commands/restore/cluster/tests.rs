@@ -198,6 +198,7 @@ pub(crate) fn running(
         revision: Revision(revision),
         release: None,
         has_quorum,
+        is_leader: false,
         kube_system: None,
     }
 }
@@ -266,7 +267,7 @@ fn everything_that_can_fail_comes_before_the_first_stop() {
         .map(|what| what.split(' ').next().unwrap())
         .collect();
     let expected = "make make make set set set wait set set set wait verify swap swap swap put \
-                    put put wait verify: put wait verify: put wait verify: put wait verify:";
+                    wait put wait put wait verify: put wait verify: put wait verify: put wait verify:";
     assert_eq!(kinds.join(" "), expected, "{step_lines:#?}");
     let notes = planned.plan.notes.join("\n");
     for word in ["no member answers", "clients list again", "1000005000"] {
@@ -279,8 +280,44 @@ fn everything_that_can_fail_comes_before_the_first_stop() {
 /// Whether the engine starts a step only after an earlier one has ended.
 fn waits_for(steps: &[Step], later: usize, earlier: usize) -> bool {
     let runs_alone = |step: &Step| step.depends_on == DependsOn::Everything;
+    let begins_group = |step: &Step| step.depends_on == DependsOn::EarlierSteps;
     earlier < later
-        && (steps[earlier].on == steps[later].on || steps[earlier..=later].iter().any(runs_alone))
+        && (steps[earlier].on == steps[later].on
+            || steps[earlier..=later].iter().any(runs_alone)
+            || steps[earlier + 1..=later].iter().any(begins_group))
+}
+
+#[test]
+fn the_leader_stops_last_and_the_members_start_in_turn() {
+    let request = request();
+    let mut observed = observed(&request);
+    observed.running = vec![RunningMember {
+        is_leader: true,
+        release: Some(EtcdVersion::new(3, 5, 16)),
+        ..running("m1", ClusterId(1), 1, false)
+    }];
+    let steps = plan(&request, &observed).unwrap().plan.steps;
+    let described = steps.iter().filter_map(|step| {
+        let what = match &step.action {
+            Action::StopPod(stop) if stop.old_data.is_some() => {
+                format!("stop {:?}", stop.release.is_some())
+            }
+            Action::StartPod(start) if start.member.is_some() => "start".to_owned(),
+            Action::WaitPeerPort(_) => "wait".to_owned(),
+            _ => return None,
+        };
+        Some(format!("{} {what} {:?}", step.on.name(), step.depends_on))
+    });
+    insta::assert_snapshot!(Vec::from_iter(described).join("\n"), @r"
+    m2 stop false EarlierSteps
+    m3 stop false OwnHost
+    m1 stop true Everything
+    m2 start Everything
+    m2 wait Everything
+    m3 start Everything
+    m3 wait Everything
+    m1 start Everything
+    ");
 }
 
 #[test]
