@@ -46,6 +46,7 @@ mod kubeadm_init;
 mod kubeadm_join;
 mod kubeadm_reset;
 mod kubeadm_write;
+mod learner_restart;
 mod make_ca;
 mod make_leaves;
 mod make_requests;

@@ -10,11 +10,11 @@ use etcdha_model::host::TcpProbeResult;
 use etcdha_steps::{JoinTarget, Outcome, WaitStarted};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::Operation;
 use super::member_list::while_listed;
 use super::static_pod::{ETCD, explain, rejected_peer};
+use super::{Operation, learner_restart};
 use crate::context::Context;
-use crate::engine::Progress;
+use crate::engine::{Progress, error_chain};
 use crate::error::StepError;
 
 impl Operation for WaitStarted {
@@ -34,11 +34,26 @@ impl Operation for WaitStarted {
         let mut wait = Box::pin(while_listed(access, &self.member, wait));
         let (since, outcome) = tokio::select! {
             outcome = &mut wait => (None, outcome),
-            since = connected(&access.hosts, &self.member) => (Some(since), (&mut wait).await),
+            since = listening(&access.hosts, &self.member) => {
+                let outcome = tokio::select! {
+                    outcome = &mut wait => outcome,
+                    () = restart_if_quicker(self, context, on, since) => (&mut wait).await,
+                };
+                (Some(since + PEER_CONNECT_TIME), outcome)
+            }
         };
         drop(wait);
         (context.connected_since, context.learner_started) = (since, Some(began));
         outcome.map_err(|error| explain(context, [on], ETCD, error))
+    }
+}
+
+async fn restart_if_quicker(step: &WaitStarted, context: &Context, on: &str, listening: Instant) {
+    if let (Some(data_dir), Ok(access), Ok(node)) =
+        (&step.data_dir, context.access(), context.node(on))
+        && let Err(error) = learner_restart::after_snapshot(access, node, data_dir, listening).await
+    {
+        tracing::debug!("{on}: {}", error_chain(&error));
     }
 }
 
@@ -65,9 +80,9 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// Time from when etcd listens until its peers have connected to it.
 const PEER_CONNECT_TIME: Duration = Duration::from_secs(1);
 
-/// Completes when the member's peers have connected. With a large database that is long before it
+/// Completes when the member listens for its peers. With a large database that is long before it
 /// answers clients.
-async fn connected(hosts: &Hosts, member: &JoinTarget) -> Instant {
+async fn listening(hosts: &Hosts, member: &JoinTarget) -> Instant {
     let Host::Ip(ip) = member.peer_url.0.host else {
         return std::future::pending().await;
     };
@@ -77,7 +92,6 @@ async fn connected(hosts: &Hosts, member: &JoinTarget) -> Instant {
     ) {
         sleep(INTERVAL).await;
     }
-    sleep(PEER_CONNECT_TIME).await;
     Instant::now()
 }
 

@@ -16,7 +16,7 @@ pub mod wal;
 
 pub use bootstrap::{BootstrapCluster, BootstrapMember, SameId, TERM, member_id};
 pub use crc::Checksum;
-pub use snap::{SnapError, SnapFile, V2Accounts, bootstrap_snap, read_snap, snap_name};
+pub use snap::{SnapError, SnapFile, V2Accounts, bootstrap_snap, read_snap, snap_index, snap_name};
 pub use v2_keys::V2Keys;
 pub use wal::{WalError, WalIdentity};
 

@@ -13,6 +13,12 @@ use super::bootstrap::{BootstrapCluster, TERM};
 use super::protobuf::{put_bytes, put_number};
 use super::v2store::bootstrap_store;
 
+/// Returns the raft index in the name of a `.snap` file.
+pub fn snap_index(name: &str) -> Option<u64> {
+    let (_term, index) = name.strip_suffix(".snap")?.split_once('-')?;
+    u64::from_str_radix(index, 16).ok()
+}
+
 /// The name of the file that [`bootstrap_snap`] builds.
 pub fn snap_name(bootstrap: &BootstrapCluster) -> String {
     format!("{TERM:016x}-{:016x}.snap", bootstrap.index())

@@ -1,6 +1,7 @@
 //! Waits until the new member has started.
 
 use std::fmt;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,9 @@ pub struct WaitStarted {
     pub member: JoinTarget,
     /// Longest wait, in seconds.
     pub deadline_seconds: u64,
+    /// The data directory of a pod that may be started a second time, to spare it a wait of 7 s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_dir: Option<PathBuf>,
 }
 
 impl fmt::Display for WaitStarted {

@@ -301,6 +301,9 @@ impl<'a> Builder<'a> {
             Action::WaitStarted(WaitStarted {
                 member: member.clone(),
                 deadline_seconds,
+                // A second start would also begin the wait for the next member again.
+                data_dir: (!is_service && settle_seconds == 0)
+                    .then(|| target.data_path(&self.request.spec).to_owned()),
             }),
         );
         let max_lag = self.request.max_lag;
