@@ -52,7 +52,7 @@ struct DataRequest {
 enum Task {
     /// Asks whether the agent has this snapshot.
     HasSnapshot(String),
-    /// Uploads a part of it at this offset, into a file beside the data directory.
+    /// Uploads a compressed part of it at this offset, into a file beside the data directory.
     Upload(String, PathBuf, u64),
     Execute(Box<Step>, String),
     Undo(Box<Step>, Outcome),
@@ -361,15 +361,15 @@ fn send_snapshot(
     let mut chunk = vec![0; CHUNK_BYTES];
     let mut offset = 0;
     while should_continue() {
-        let length = file
-            .read_at(&mut chunk, offset)
-            .map_err(|source| FileError {
-                action: "read",
-                path: params.snapshot.clone(),
-                source,
-            })?;
+        let unreadable = |source| FileError {
+            action: "read",
+            path: params.snapshot.clone(),
+            source,
+        };
+        let length = file.read_at(&mut chunk, offset).map_err(unreadable)?;
+        let compressed = zstd::bulk::compress(&chunk[..length], 1).map_err(unreadable)?;
         more.task = Task::Upload(name.clone(), data_dir.clone(), offset);
-        call::<()>(host, &more, &chunk[..length], &mut |_| true)?;
+        call::<()>(host, &more, &compressed, &mut |_| true)?;
         offset += length as u64;
         if length == 0 {
             return Ok(());
@@ -462,13 +462,19 @@ impl AgentState {
         uploaded.get(name).cloned()
     }
 
-    /// Appends to an upload. Empty `bytes` mark its end.
+    /// Appends to an upload. An empty part marks its end.
     fn append_upload(
         &self,
         name: String,
         (data_dir, offset): (&Path, u64),
-        bytes: &[u8],
+        compressed: &[u8],
     ) -> Result<(), StepError> {
+        let unwritable = |source| FileError {
+            action: "write the snapshot beside",
+            path: data_dir.to_owned(),
+            source,
+        };
+        let bytes = zstd::bulk::decompress(compressed, CHUNK_BYTES).map_err(unwritable)?;
         let mut uploading = self
             .uploading
             .lock()
@@ -492,11 +498,7 @@ impl AgentState {
             uploaded.insert(name, Arc::new(file));
             return Ok(());
         }
-        file.write_all(bytes).map_err(|source| FileError {
-            action: "write the snapshot beside",
-            path: data_dir.to_owned(),
-            source,
-        })?;
+        file.write_all(&bytes).map_err(unwritable)?;
         uploading.insert(name, file);
         Ok(())
     }

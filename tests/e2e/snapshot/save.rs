@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use etcdha_testbed::{Bed, BedConfig, EtcdRelease, HostConfig, Output};
+use etcdha_testbed::{Writer, WriterConfig, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -158,6 +159,36 @@ async fn a_snapshot_is_verified_by_another_member_and_a_sender_that_dies_is_repl
     // Without writes all members have the same applied index, so the first sender is predictable.
     a_sender_that_dies_is_replaced(&cluster, &directory);
     a_killed_save_leaves_no_partial_file(&cluster, &directory);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_after_the_hashed_revision_are_compared_one_by_one() {
+    let cluster = Cluster::single(EtcdRelease::V3_5).await.by_ssh();
+    let mut writers = Vec::new();
+    for number in 0..8 {
+        let config = WriterConfig {
+            prefix: format!("/writer/{number}/"),
+            rate: 500,
+            ..WriterConfig::new(cluster.endpoints(&["m1"]), Some(cluster.tls.clone()))
+        };
+        writers.push(Writer::start(config).await.unwrap());
+    }
+    let directory = backups(&cluster);
+    let save = [
+        "snapshot",
+        "save",
+        directory.to_str().unwrap(),
+        "-v",
+        "-o",
+        "json",
+    ];
+    wait::until_true("a write between the hash and the snapshot", TIMEOUT, || {
+        let saved = cluster.run_expecting(0, &save);
+        assert_eq!(json(&saved)["proven"], true);
+        let mut lines = saved.stderr.lines();
+        lines.any(|it| it.contains("during the transfer agrees") && !it.ends_with("=0"))
+    })
+    .unwrap();
 }
 
 fn leader(cluster: &Cluster) -> Value {

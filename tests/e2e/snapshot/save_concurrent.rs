@@ -92,6 +92,13 @@ async fn compacted_and_defragmented_during_save(cluster: &Cluster) {
 
 async fn with_users(cluster: &Cluster) {
     let mut client = client(cluster).await;
+    // With no write after a compaction, a member can be asked for its hash only after the transfer.
+    let put = client.put("/often", "last", None).await.unwrap();
+    let physical = CompactionOptions::new().with_physical();
+    client
+        .compact(put.header().unwrap().revision(), Some(physical))
+        .await
+        .unwrap();
     client.user_add("root", "hush", None).await.unwrap();
     client.user_grant_role("root", "root").await.unwrap();
     client.auth_enable().await.unwrap();

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::snapshot::{ReceiveError, Received, Receiver};
+use etcdha_host::dial::Reading;
 use etcdha_host::files::FileError;
 use etcdha_host::scratch;
 use etcdha_host::staged::{Spool, StagedFile};
 use etcdha_model::etcd::ClusterError;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::choose::Candidate;
 use super::reserve::Reserve;
@@ -95,7 +96,8 @@ pub(crate) enum FetchError {
     File(#[from] FileError),
 }
 
-/// Fetches the snapshot into a new file.
+/// Fetches the snapshot into a new file. Once the member has begun to send, `has_begun` gets a
+/// revision that the snapshot has. That is its last one, or one shortly before.
 ///
 /// # Errors
 /// [`FetchError`]; the file is then removed.
@@ -105,8 +107,12 @@ pub(super) async fn fetch(
     at: &SpoolAt,
     reserve: &Reserve,
     progress: &(dyn Fn(Transfer) + Send + Sync),
+    has_begun: oneshot::Sender<i64>,
 ) -> Result<(Spool, Received), FetchError> {
-    let connection = Connection::open(&candidate.endpoint, access).await?;
+    let connection =
+        Connection::open_with(&candidate.endpoint, access, Reading::Compressed).await?;
+    let revision = connection.status().await?.revision.0;
+    let mut has_begun = Some(has_begun);
     let mut stream = connection.snapshot().await?;
     let (sender, chunks) = mpsc::channel(QUEUE_CHUNKS);
     let spool = at.begin()?;
@@ -120,7 +126,9 @@ pub(super) async fn fetch(
             Ok(Some(chunk)) => {
                 received += chunk.bytes.len() as u64;
                 let total = received.saturating_add(chunk.remaining);
-                if limit.is_none() {
+                if let Some(has_begun) = has_begun.take() {
+                    // If nobody listens, the save has been given up.
+                    let _ = has_begun.send(revision);
                     // The database may have outgrown the free space since its size was checked.
                     if let Err(error) = reserve.ensure_fits(at.directory(), at.path(), total) {
                         break Err(error.into());

@@ -7,6 +7,7 @@
 
 mod choose;
 mod compare;
+mod compared_file;
 mod fetch;
 mod name;
 mod observe;

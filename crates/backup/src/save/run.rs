@@ -1,7 +1,6 @@
 //! Runs a save: downloads, verifies, compares with the members, and only then gives the file its
 //! final name.
 
-use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
@@ -9,13 +8,12 @@ use std::time::{Duration, Instant};
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::{S3Access, S3Error};
-use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::history::DataOrigin;
 use etcdha_formats::snapshot::saved_files::RecordedFiles;
 use etcdha_formats::snapshot::verify::{KnownImage, Severity, Verification, VerifyOptions, verify};
 use etcdha_formats::snapshot::{
-    HashKv, Received, RecordedCluster, RecordedFile, RecordedHash, RecordedMember, SnapshotError,
-    SnapshotRecord, StorageVersion, current_revision, hash_kv_compacted_at,
+    HashKv, Received, RecordedCluster, RecordedFile, RecordedHash, RecordedMember, SnapshotRecord,
+    StorageVersion,
 };
 use etcdha_host::files::FileError;
 use etcdha_host::staged::Spool;
@@ -23,9 +21,11 @@ use etcdha_model::SnapshotLocation;
 use etcdha_model::etcd::MemberInfo;
 use etcdha_model::{Sha256, hex};
 use jiff::Timestamp;
+use tokio::sync::oneshot;
 
 use super::choose::Candidate;
 use super::compare::{self, Comparison};
+use super::compared_file::{ComparedFile, EarlyHash};
 use super::fetch::{FetchError, Transfer, fetch};
 use super::store::{self, EncodedFile};
 use super::target::SavePlan;
@@ -149,29 +149,38 @@ async fn attempt(
     access: &ClusterAccess,
     events: &dyn SaveEvents,
 ) -> Result<VerifiedSnapshot, AttemptError> {
-    let progress = |transfer| events.transferred(transfer);
-    let since = Instant::now();
-    let fetched = fetch(candidate, access, &plan.spool, &plan.reserve, &progress).await;
-    let transfer = since.elapsed();
-    let (spool, received) = fetched.map_err(|error| match error {
-        FetchError::File(error) => AttemptError::File(error),
-        other => AttemptError::Member(other.to_string()),
-    })?;
-    events.verifying();
-    // The first member computes its hash while the file is read back.
     let members = compare::in_order(&plan.view, &candidate.name);
-    let access = &with_hash_timeout(access, received.image_bytes);
-    let handle = spool.handle().map_err(AttemptError::File)?;
-    let revision = last_revision(&handle);
-    let requests = async {
-        match revision {
-            Some(revision) => compare::request_hash(&members, access, revision, false).await,
-            None => Vec::new(),
-        }
+    let for_hashes = &with_hash_timeout(access, candidate.db_size);
+    let (has_begun, revision) = oneshot::channel();
+    let saving = async {
+        let progress = |transfer| events.transferred(transfer);
+        let since = Instant::now();
+        let fetched = fetch(
+            candidate,
+            access,
+            &plan.spool,
+            &plan.reserve,
+            &progress,
+            has_begun,
+        );
+        let (spool, received) = fetched.await.map_err(|error| match error {
+            FetchError::File(error) => AttemptError::File(error),
+            other => AttemptError::Member(other.to_string()),
+        })?;
+        let transfer = since.elapsed();
+        events.verifying();
+        let verification = read_back(&spool, plan.spool.path(), &received).await?;
+        events.comparing();
+        Ok((spool, received, transfer, verification))
     };
-    let (mut responses, verification) =
-        tokio::join!(requests, read_back(&spool, plan.spool.path(), &received));
-    let verification = verification?;
+    // A hash that is requested before the first chunk would hold up the snapshot.
+    let hashing = async {
+        Ok(match revision.await {
+            Ok(revision) => Some(EarlyHash::request(&members, for_hashes, revision).await),
+            Err(_) => None,
+        })
+    };
+    let ((spool, received, transfer, verification), early) = tokio::try_join!(saving, hashing)?;
     let contents = verification.contents.as_ref();
     let contents = contents.filter(|_| verification.is_restorable());
     let Some((hash, version)) = contents.and_then(|it| Some((it.hash_kv?, it.meta.version())))
@@ -180,26 +189,13 @@ async fn attempt(
     };
     let encryption_keys = contents.map(|it| it.encryption_keys.clone());
     let origin = contents.map(|it| it.origin.clone());
-    events.comparing();
-    let is_compacted = hash.compact_revision == hash.revision;
-    if revision != Some(hash.revision) || is_compacted {
-        responses.clear();
-    }
-    let handle = Arc::new(handle);
-    let comparison = loop {
-        let (sender, answered, handle) =
-            (candidate.name.clone(), responses.clone(), handle.clone());
-        let comparison = run_blocking(move || {
-            let as_if = |compacted| rehash(&handle, hash.revision, compacted).ok();
-            compare::compare(&hash, &sender, answered, as_if)
-        });
-        let comparison = comparison.await.map_err(AttemptError::Member)?;
-        let unasked = &members[responses.len()..];
-        if unasked.is_empty() || !comparison.equal.is_empty() {
-            break comparison;
-        }
-        responses.extend(compare::request_hash(unasked, access, hash.revision, is_compacted).await);
+    let file = ComparedFile {
+        file: Arc::new(spool.handle().map_err(AttemptError::File)?),
+        hash,
+        sender: candidate.name.clone(),
     };
+    let comparison = file.compare(&members, for_hashes, early).await;
+    let comparison = comparison.map_err(AttemptError::Member)?;
     Ok(VerifiedSnapshot {
         spool,
         transfer,
@@ -280,17 +276,6 @@ async fn read_back(
         })
     })
     .await
-}
-
-/// The snapshot's revision, without reading the whole file. Returns `None` on errors, which
-/// [`read_back`] reports.
-fn last_revision(file: &File) -> Option<i64> {
-    current_revision(&Image::open(file).ok()?).ok()
-}
-
-fn rehash(file: &File, revision: i64, compacted: i64) -> Result<u32, SnapshotError> {
-    let image = Image::open(file)?;
-    hash_kv_compacted_at(&image, revision, compacted).map(|hash| hash.hash)
 }
 
 pub(crate) async fn run_blocking<T: Send + 'static>(

@@ -61,10 +61,7 @@ impl fmt::Debug for TlsMaterial {
 impl TlsMaterial {
     /// Builds the TLS configuration for connecting to any member.
     pub(super) fn config(&self) -> Result<ClientConfig, String> {
-        let mut config = http::request::config(&self.into())?;
-        // Servers require ALPN.
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(config)
+        http::request::grpc_config(&self.into())
     }
 }
 

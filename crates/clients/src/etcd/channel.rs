@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use etcdha_host::dial::{Reading, Stream, dial_tls, dial_with};
-use etcdha_host::{ConnectionKey, Hosts};
+use etcdha_host::ConnectionKey;
+use etcdha_host::dial::{Reading, Stream, dial_compressed, dial_tls, dial_with};
 use etcdha_model::etcd::{ClusterError, NO_CLIENT_CERTIFICATE, Rejection, TLS_ALERT};
-use etcdha_model::{ClientUrl, EtcdUrl, Host, Scheme};
+use etcdha_model::{ClientUrl, EtcdUrl, Scheme};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use tokio::io::AsyncReadExt;
@@ -25,9 +25,12 @@ use tower::BoxError;
 use super::access::ClusterAccess;
 use super::connection::innermost;
 
-/// The HTTP/2 flow control window. With the default of 64 KiB, a snapshot stream would keep waiting
-/// for window updates.
+/// The HTTP/2 flow control window. With the default of 64 KiB, a stream would keep waiting for window
+/// updates.
 const WINDOW_BYTES: u32 = 1 << 20;
+
+/// The window for a snapshot, which is all that can arrive in one round trip.
+const BULK_WINDOW_BYTES: u32 = 4 << 20;
 
 /// The header that carries a token (`TokenFieldNameGRPC` in etcd's `api/v3rpc/rpctypes`).
 const TOKEN: &str = "token";
@@ -45,6 +48,9 @@ pub(super) async fn connect(
     access: &ClusterAccess,
     reading: Reading,
 ) -> Result<Channel, ClusterError> {
+    if let Reading::Compressed = reading {
+        return open_channel(endpoint, access, reading).await;
+    }
     let key = ConnectionKey::new(endpoint, access.tls.as_ref().map(Into::into).as_ref());
     let channel = match access.hosts.take_connection(&key) {
         Some(channel) => channel,
@@ -71,14 +77,18 @@ async fn open_channel(
         (Scheme::Https, None) => return Err(fail("no CA to verify it with".to_owned())),
         (Scheme::Https, Some(tls)) => Some(Arc::new(tls.config().map_err(fail)?)),
     };
+    let window = match reading {
+        Reading::Compressed => BULK_WINDOW_BYTES,
+        Reading::AtOnce | Reading::InBatches => WINDOW_BYTES,
+    };
     let builder = library_endpoint(url)
         .map_err(fail)?
         .connect_timeout(access.timeout)
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES);
-    let (hosts, host, port) = (access.hosts.clone(), url.host.clone(), url.port);
+        .initial_stream_window_size(window)
+        .initial_connection_window_size(window);
+    let (for_connector, url) = (access.clone(), url.clone());
     let connector = tower::service_fn(move |_: Uri| {
-        open(hosts.clone(), host.clone(), port, tls.clone(), reading)
+        open(for_connector.clone(), url.clone(), tls.clone(), reading)
     });
     match tokio::time::timeout(access.timeout, builder.connect_with_connector(connector)).await {
         Ok(Ok(channel)) => Ok(channel),
@@ -140,13 +150,19 @@ fn library_endpoint(url: &EtcdUrl) -> Result<Endpoint, String> {
 }
 
 async fn open(
-    hosts: Hosts,
-    host: Host,
-    port: u16,
-    tls: Option<Arc<ClientConfig>>,
+    access: ClusterAccess,
+    url: EtcdUrl,
+    config: Option<Arc<ClientConfig>>,
     reading: Reading,
 ) -> io::Result<TokioIo<Stream>> {
-    let stream = dial_with(&hosts, &host, port, tls, reading).await;
+    let (hosts, host) = (&access.hosts, &url.host);
+    let tls = access.tls.as_ref().filter(|_| config.is_some());
+    if let Reading::Compressed = reading
+        && let Some(stream) = dial_compressed(hosts, host, url.port, tls.map(Into::into)).await
+    {
+        return Ok(TokioIo::new(stream));
+    }
+    let stream = dial_with(hosts, host, url.port, config, reading).await;
     stream.map(TokioIo::new)
 }
 
