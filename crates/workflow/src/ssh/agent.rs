@@ -1,12 +1,12 @@
-//! Starts the agent: etcdha on the other end of an ssh connection. It is uploaded once, started for
-//! each run, and exits with the connection.
+//! Starts the agent: etcdha on the other end of an ssh connection. A host gets it once, from another
+//! host or else by an upload. It is started for each run, and exits with the connection.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::process::ChildStdout;
 
 use etcdha_host::process::read_head;
-use etcdha_host::remote::Link;
+use etcdha_host::remote::{Link, Offer};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::error::SshError;
@@ -15,6 +15,7 @@ use super::login::{Login, PROMPT_TIMEOUT, SshStdin};
 
 use super::program;
 use super::scripts::{self, MARKER};
+use super::sources::Upload;
 
 /// The keyword after [`MARKER`] that announces the start of the framed protocol.
 pub(crate) const SERVES: &str = "serves";
@@ -26,6 +27,8 @@ pub(super) struct Agent {
     pub(super) link: Link,
     /// The directory that the binary was uploaded to, if the host did not have it yet.
     pub(super) uploaded_to: Option<String>,
+    /// Set if other hosts wait to fetch the binary from this one.
+    pub(super) upload: Option<Upload>,
 }
 
 /// Starts the agent, and handles the requests of its bootstrap script until it is serving.
@@ -42,7 +45,8 @@ pub(super) fn start(login: &Login) -> Result<Agent, SshError> {
                 shell.send_program(processor, libc)?;
             }
             ("skips", dir) => skipped.push(dir.to_owned()),
-            ("brought", dir) => uploaded_to = Some(dir.to_owned()),
+            ("not-fetched", _) => login.client.sources.note_failure(),
+            ("brought", dir) => (uploaded_to, shell.offer) = (Some(dir.to_owned()), None),
             ("nowhere", user_id) => {
                 let why = format!(
                     "no directory can hold a copy of etcdha: {}",
@@ -76,7 +80,11 @@ pub(super) fn start(login: &Login) -> Result<Agent, SshError> {
     let link = Link::begin(shell.from, shell.to, login.client.options.timeout);
     let link =
         link.map_err(|error| SshError::of_ssh(&login.destination, &error.to_string(), None))?;
-    Ok(Agent { link, uploaded_to })
+    Ok(Agent {
+        link,
+        uploaded_to,
+        upload: shell.upload,
+    })
 }
 
 /// Removes etcdha from a host. Returns how many copies there were.
@@ -128,6 +136,9 @@ struct Shell<'a> {
     from: BufReader<ChildStdout>,
     /// The error output of `ssh`.
     output: File,
+    /// The port from which the script is fetching the binary.
+    offer: Option<Offer>,
+    upload: Option<Upload>,
 }
 
 impl<'a> Shell<'a> {
@@ -140,6 +151,8 @@ impl<'a> Shell<'a> {
             to,
             from,
             output,
+            offer: None,
+            upload: None,
         })
     }
 
@@ -183,20 +196,35 @@ impl<'a> Shell<'a> {
     }
 
     fn send_program(&mut self, processor: &str, libc: &str) -> Result<(), SshError> {
-        let compressed =
-            program::compressed(&self.login.client.builds, &program::build_for(processor));
-        let compressed = compressed.map_err(|error| match error.kind() {
+        let client = &self.login.client;
+        let build = program::read(&client.builds, &program::build_for(processor));
+        let build = build.map_err(|error| match error.kind() {
             ErrorKind::NotFound => {
                 let why = format!("it has another processor, {processor}");
                 self.not_started(why, build_advice(processor))
             }
             _ => SshError::local(error),
         })?;
-        if let Some(why) = compressed.glibc.and_then(|it| glibc::obstacle(it, libc)) {
+        if let Some(why) = build.glibc.and_then(|it| glibc::obstacle(it, libc)) {
             return Err(self.not_started(why, STATIC_BUILD.to_owned()));
         }
-        self.send(format!("{} {}\n", compressed.bytes.len(), compressed.fingerprint).as_bytes());
-        self.send(&compressed.bytes);
+        let is_own_build = processor == std::env::consts::ARCH;
+        if is_own_build && self.upload.is_none() {
+            self.upload = client.sources.await_turn();
+        }
+        if self.upload.is_some() {
+            // Meanwhile, a host that has the binary already may finish its login.
+            build.compressed();
+        }
+        self.offer = is_own_build.then(|| client.sources.offer()).flatten();
+        let (length, url) = match &self.offer {
+            Some(offer) => (build.bytes.len(), format!("http://{}/", offer.address)),
+            None => (build.compressed().len(), String::new()),
+        };
+        self.send(format!("{length} {} {url}\n", build.fingerprint).as_bytes());
+        if self.offer.is_none() {
+            self.send(build.compressed());
+        }
         Ok(())
     }
 

@@ -24,6 +24,7 @@ use super::local::is_local_address;
 use super::password::Passwords;
 use super::program::Builds;
 use super::scripts::MARKER;
+use super::sources::Sources;
 
 /// How long the user has to answer a prompt.
 pub(super) const PROMPT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -67,6 +68,7 @@ pub(super) struct Client {
     pub(super) options: SshOptions,
     pub(super) passwords: Passwords,
     pub(super) builds: Builds,
+    pub(super) sources: Arc<Sources>,
     /// How many logins are under way.
     active: Mutex<usize>,
     login_ended: Condvar,
@@ -80,6 +82,7 @@ impl Client {
             options,
             passwords: Passwords::default(),
             builds: Builds::default(),
+            sources: Arc::default(),
             active: Mutex::new(0),
             login_ended: Condvar::new(),
             terminal: Mutex::new(()),

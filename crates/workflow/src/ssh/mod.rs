@@ -13,6 +13,7 @@ mod login;
 mod password;
 mod program;
 mod scripts;
+mod sources;
 
 use std::sync::{Arc, Mutex};
 
@@ -89,6 +90,7 @@ impl Ssh {
 impl Connector for Ssh {
     fn connect(&self, target: &Target) -> Host {
         let login = self.login(target);
+        let mut upload = None;
         let link = match login.attempt(agent::start) {
             Ok(agent) if !target.servers.is_empty() && is_this_run(&agent.link) => {
                 return Host::Local;
@@ -100,6 +102,7 @@ impl Connector for Ssh {
                         None => (self.on_upload)(&target.name, directory),
                     }
                 }
+                upload = agent.upload;
                 Ok(agent.link)
             }
             Err(error) => Err(LoginError {
@@ -111,7 +114,12 @@ impl Connector for Ssh {
             Ok(agent) => Ok(agent.link),
             Err(error) => Err(error.to_string()),
         });
-        Host::Ssh(RemoteHost::new(target.clone(), link, Some(reconnect)))
+        let host = RemoteHost::new(target.clone(), link, Some(reconnect));
+        if host.login_error().is_none() {
+            self.client.sources.add(&host);
+        }
+        drop(upload);
+        Host::Ssh(host)
     }
 
     fn close(&self) {

@@ -6,7 +6,7 @@ use std::env;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
 use etcdha_host::locked;
 use etcdha_host::remote::PROTOCOL;
@@ -19,9 +19,10 @@ use super::glibc;
 /// The running binary, even if its file has been replaced since.
 const SELF: &str = "/proc/self/exe";
 
-/// A binary, compressed for upload.
-pub(super) struct CompressedBinary {
+/// A binary for the hosts.
+pub(super) struct Build {
     pub(super) bytes: Vec<u8>,
+    compressed: OnceLock<Vec<u8>>,
     /// The fingerprint that the copy must compute for itself: see [`verify_upload`].
     pub(super) fingerprint: String,
     /// The glibc that it needs, unless it is static.
@@ -47,26 +48,37 @@ pub(super) fn build_for(processor: &str) -> PathBuf {
     own.with_file_name(format!("etcdha-{processor}"))
 }
 
-/// The builds that were compressed for upload, by path.
+/// The builds that were read, by path.
 #[derive(Default)]
-pub(super) struct Builds(Mutex<BTreeMap<PathBuf, Arc<CompressedBinary>>>);
+pub(super) struct Builds(Mutex<BTreeMap<PathBuf, Arc<Build>>>);
 
-/// Compresses a build. The result is cached for further hosts.
-pub(super) fn compressed(cache: &Builds, build: &Path) -> io::Result<Arc<CompressedBinary>> {
+/// Reads a build. The result is cached for further hosts.
+pub(super) fn read(cache: &Builds, path: &Path) -> io::Result<Arc<Build>> {
     let mut known = locked(&cache.0);
-    if let Some(compressed) = known.get(build) {
-        return Ok(Arc::clone(compressed));
+    if let Some(build) = known.get(path) {
+        return Ok(Arc::clone(build));
     }
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    let program = fs::read(build)?;
-    encoder.write_all(&program)?;
-    let compressed = Arc::new(CompressedBinary {
-        bytes: encoder.finish()?,
-        fingerprint: fingerprint(build)?,
-        glibc: glibc::required(&program),
+    let bytes = fs::read(path)?;
+    let build = Arc::new(Build {
+        fingerprint: fingerprint(path)?,
+        glibc: glibc::required(&bytes),
+        compressed: OnceLock::new(),
+        bytes,
     });
-    known.insert(build.to_owned(), Arc::clone(&compressed));
-    Ok(compressed)
+    known.insert(path.to_owned(), Arc::clone(&build));
+    Ok(build)
+}
+
+impl Build {
+    /// Returns it in gzip's format, for an upload.
+    pub(super) fn compressed(&self) -> &[u8] {
+        self.compressed.get_or_init(|| {
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+            // Writing to memory does not fail.
+            let written = encoder.write_all(&self.bytes);
+            written.and_then(|()| encoder.finish()).unwrap_or_default()
+        })
+    }
 }
 
 /// Run by an uploaded copy before it gets its final name. Checks that it is complete and of the

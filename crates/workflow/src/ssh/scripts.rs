@@ -1,7 +1,8 @@
 //! The two one-line shell scripts that run on a host: one starts etcdha there, one removes it.
 //!
 //! Invariant: they contain no outside input, and no quote, backslash or newline that login shells
-//! could interpret differently. They need only a POSIX `sh`, its usual tools and `gzip`.
+//! could interpret differently. They need only a POSIX `sh`, its usual tools and `gzip`, and use
+//! `curl` if it is there.
 
 /// The prefix of all our messages, which sets them apart from the output of login scripts.
 pub(crate) const MARKER: &str = "etcdha-far-end";
@@ -24,6 +25,12 @@ const WITH_SUDO: &str = r#"is_extra() { case " $extra " in *" $d "*) ;; *) false
 /// Checks that `$d` is ours and not a link. Otherwise another user could swap the file.
 const OWN: &str = r#"own() { [ -O "$d" ] && [ ! -L "$d" ]; }"#;
 
+/// Asks for the binary, and fetches it if the answer has a URL. Other hosts than ours may answer there,
+/// so the digest is compared before anything runs it.
+const FETCH: &str = r#"ask() { say wants $(uname -m) $(getconf GNU_LIBC_VERSION 2>/dev/null || echo $?); read -r length proof url || quit; };
+    fetch() { curl -q -fsg --noproxy "*" --connect-timeout 2 -m 25 --max-filesize "$length" -o "$new" "$url" &&
+    [ "$(sha256sum <"$new")" = "${proof##*/}  -" ]; } </dev/null >/dev/null 2>&1"#;
+
 /// Receives the binary into `$d`, or reports why not. It always consumes the whole upload, because
 /// the next directory requests it again.
 const TAKE: &str = r#"take() {
@@ -31,8 +38,8 @@ const TAKE: &str = r#"take() {
     find "$d" -name ".new*" -mtime +0 -exec rm -f {} +;
     echo "exit 0" >"$new" && chmod 700 "$new" || { say skips "$d (full or read-only)"; return 1; };
     "$new" 2>/dev/null || { say skips "$d (noexec)"; return 1; };
-    say wants $(uname -m) $(getconf GNU_LIBC_VERSION 2>/dev/null || echo $?); read -r length proof || quit;
-    head -c "$length" | { gzip -dc >"$new" || { cat >/dev/null; false; }; } || { say skips "$d (full, or no gzip)"; return 1; };
+    ask; until [ -z "$url" ] || fetch; do say not-fetched; ask; done;
+    [ -n "$url" ] || head -c "$length" | { gzip -dc >"$new" || { cat >/dev/null; false; }; } || { say skips "$d (full, or no gzip)"; return 1; };
     "$new" node arrived $proof </dev/null >/dev/null 2>&1 || { say unfit $(uname -m); quit; };
     mv "$new" "$f" && say brought "$d"; }"#;
 
@@ -40,7 +47,7 @@ const TAKE: &str = r#"take() {
 /// as root.
 pub(super) fn start(name: &str) -> String {
     line(&format!(
-        r#"{EXTRA_DIRS}; {WITH_SUDO}; {OWN}; {TAKE}; quit() {{ rm -f "$new"; exit 1; }};
+        r#"{EXTRA_DIRS}; {WITH_SUDO}; {OWN}; {FETCH}; {TAKE}; quit() {{ rm -f "$new"; exit 1; }};
         known() {{ for d in {INSTALL_DIRS}; do f=$d/{name}; own && [ -O "$f" ] && [ -x "$f" ] && return; done; }};
         bring() {{ for d in {INSTALL_DIRS}; do f=$d/{name} new=$d/.new$$; create; made=$?; take && return; own && rm -f "$new"; [ $made != 0 ] || delete; done; say nowhere $u; exit 1; }};
         known || {{ bring; find "$d" -name "etcdha-*" -type f -mtime +30 -exec rm -f {{}} +; }};
