@@ -93,7 +93,10 @@ fn subjects(steps: &[Step], is_wanted: impl Fn(&Action) -> bool) -> BTreeSet<&st
 
 fn makes_master(action: &Action) -> bool {
     match action {
-        Action::KubeadmInit(init) => matches!(init.part, InitPart::Cluster | InitPart::Restored),
+        Action::KubeadmInit(init) => matches!(
+            init.part,
+            InitPart::Cluster | InitPart::OtherMaster | InitPart::Restored
+        ),
         Action::KubeadmJoin(join) => join.part != JoinPart::Node,
         Action::MarkMaster(_) => true,
         _ => false,

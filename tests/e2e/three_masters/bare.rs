@@ -417,6 +417,9 @@ fn hosts_without_kubernetes_get_it_from_packages() {
 fn a_kubeadm_that_has_ended_before_a_certificate_is_continued() {
     const NODES: [&str; 3] = ["m1", "m2", "m3"];
     let masters = &bare(&NODES);
+    // With this, the other masters join the first one.
+    let join = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: JoinConfiguration\n---\napiVersion:";
+    edit(masters, "kubeadm.yaml", "apiVersion:", join);
     for (name, phase, file) in [
         ("m1", "phase certs ca", "ca"),
         ("m2", "phase control-plane-prepare", "apiserver"),
@@ -438,6 +441,44 @@ fn a_kubeadm_that_has_ended_before_a_certificate_is_continued() {
     for (name, file) in [("m1", "ca"), ("m2", "apiserver")] {
         let kept = format!("/etc/kubernetes/pki/{file}.key.unused-1");
         assert!(masters.host(name).path(&kept).exists(), "{name}");
+    }
+}
+
+#[test]
+fn masters_that_have_begun_together_finish_together() {
+    const NODES: [&str; 3] = ["m1", "m2", "m3"];
+    let masters = &bare(&NODES);
+    let fails = "case \"$*\" in *--skip-token-print*) exit 1;; esac";
+    with_kubeadm(masters.host("m3"), fails, || {
+        let failed = masters.run_expecting(4, &["apply", "--yes"]).stderr;
+        assert!(failed.contains("kubeadm on m3 exited with 1"), "{failed}");
+    });
+    let m3 = member_line(masters, "m3", false);
+    edit(masters, "etcdha.yaml", &m3, "#m3\n");
+    let refused = masters
+        .run_expecting(3, &["apply", "--yes", "--allow-two"])
+        .stderr;
+    assert!(refused.contains("put that master back"), "{refused}");
+    edit(masters, "etcdha.yaml", "#m3\n", &m3);
+
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &NODES);
+    let config = [
+        "get",
+        "-n=kube-system",
+        "configmap/kubeadm-config",
+        "-o=yaml",
+    ];
+    let config = masters.kubectl("m1").run(&config).unwrap().stdout;
+    assert!(config.contains("initial-cluster-state"), "{config}");
+    for name in NODES {
+        let host = masters.host(name);
+        let has = |file: &str| host.path(format!("/etc/kubernetes/{file}")).exists();
+        assert_eq!(has("super-admin.conf"), name == "m1");
+        assert!(has("pki/etcd/ca.key") && !has("pki/.etcdha-init"), "{name}");
+        assert!(read(host, "/etc/kubernetes/manifests/etcd.yaml").contains("state=existing"));
+        assert!(read(host, "/etc/kubernetes/kubelet.conf").contains("kubelet-client-current.pem"));
+        host.check(&["kubeadm", "certs", "renew", "all"]).unwrap();
     }
 }
 

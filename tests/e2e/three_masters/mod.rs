@@ -27,6 +27,7 @@ mod restore;
 mod rotation;
 mod total_loss;
 mod total_loss_with_store;
+mod traffic;
 mod upgrade;
 mod verdict;
 mod worst_day;

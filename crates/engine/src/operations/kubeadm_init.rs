@@ -17,6 +17,10 @@ use crate::context::Context;
 use crate::engine::Progress;
 use crate::error::StepError;
 
+const SUPER_ADMIN_CONF: &str = "/etc/kubernetes/super-admin.conf";
+
+const QUIET: [&str; 2] = ["--skip-token-print", "--skip-certificate-key-print"];
+
 /// Keeps the data of a run that was interrupted.
 fn install_first_member(first: &FirstMember, node: &Node) -> Result<(), StepError> {
     let member = first.data_dir.join("member");
@@ -44,11 +48,21 @@ pub(super) fn call_kubeadm(
     args: &[&str],
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
+    call_with_config(files, &files.config, node, args, progress)
+}
+
+fn call_with_config(
+    files: &InitFiles,
+    config: &str,
+    node: &Node,
+    args: &[&str],
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
     let path_of = |(name, _): &(String, String)| format!("{}/{name}", KubeadmJoin::PATCHES);
     let paths: Vec<_> = files.patches.iter().map(path_of).collect();
     let patches = paths.iter().zip(&files.patches);
     let patches = patches.map(|(path, (_, text))| (path.as_str(), text.as_bytes()));
-    let config = (KUBEADM_CONFIG, files.config.as_bytes());
+    let config = (KUBEADM_CONFIG, config.as_bytes());
     let contents: Vec<_> = patches.chain([config]).collect();
     let command = [&["kubeadm", "init"], args, &["--config", KUBEADM_CONFIG]].concat();
     let call = || tool::run(node, &command, KUBEADM_TIMEOUT, None, progress);
@@ -75,35 +89,54 @@ impl Operation for KubeadmInit {
         let write_with = |args: &[&str]| {
             kubeadm_files::repeatable(node, &self.certificates_dir, || kubeadm(args))
         };
+        let marker = input.joint.as_ref().map_or("", |joint| &joint.marker);
         match self.part {
             InitPart::Preflight => {
                 kubeadm(&["phase", "preflight"]).map_err(|error| refusal(on, error))?;
             }
             InitPart::Ca => write_with(&["phase", "certs", "ca"])?,
-            InitPart::Cluster | InitPart::Restored => {
-                write(node, Self::UNFINISHED, "")?;
+            InitPart::Keys => {
+                write(node, Self::UNFINISHED, marker)?;
+                write_with(&["phase", "certs", "all"])?;
+            }
+            InitPart::Cluster | InitPart::OtherMaster | InitPart::Restored => {
+                write(node, Self::UNFINISHED, marker)?;
                 input
                     .etcd
                     .iter()
                     .try_for_each(|it| install_first_member(it, node))?;
-                let created = write_with(&["--skip-token-print", "--skip-certificate-key-print"]);
+                let created = write_with(&QUIET).and_then(|()| match &input.joint {
+                    Some(joint) => {
+                        call_with_config(input, &joint.api_config, node, &QUIET, progress)
+                    }
+                    None => Ok(()),
+                });
                 created.map_err(|error| explain(context, [on], APISERVER, error))?;
-                files::remove(node.path(Self::UNFINISHED))?;
+                if self.part == InitPart::OtherMaster {
+                    // These credentials can't be revoked, and a master that joins has none either.
+                    files::remove(node.path(SUPER_ADMIN_CONF))?;
+                }
+                if self.part == InitPart::OtherMaster || input.joint.is_none() {
+                    files::remove(node.path(Self::UNFINISHED))?;
+                }
             }
+            InitPart::Finish => files::remove(node.path(Self::UNFINISHED))?,
         }
         Ok(Outcome::Plain)
     }
 
     async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
         match self.part {
-            InitPart::Preflight | InitPart::Ca => Ok(()),
+            InitPart::Preflight | InitPart::Ca | InitPart::Keys => Ok(()),
             InitPart::Restored => Err(StepError::Message(format!(
                 "the nodes may be using the control plane of {on} by now"
             ))),
-            InitPart::Cluster => Err(StepError::Message(format!(
-                "{on} may have a control plane by now; {} removes it",
-                WorkflowRequest::Reset
-            ))),
+            InitPart::Cluster | InitPart::OtherMaster | InitPart::Finish => {
+                Err(StepError::Message(format!(
+                    "{on} may have a control plane by now; {} removes it",
+                    WorkflowRequest::Reset
+                )))
+            }
         }
     }
 }

@@ -103,6 +103,24 @@ pub struct NewCluster {
     pub first_member: Option<FirstMember>,
     /// True if an earlier `kubeadm init` has not ended.
     pub is_resumed: bool,
+    /// The masters that start together with the first one. Any others join later.
+    pub others: Vec<StartingMaster>,
+}
+
+/// A master that starts together with the first one.
+#[derive(Clone, Debug)]
+pub struct StartingMaster {
+    pub name: NodeName,
+    pub config: InitConfig,
+    /// Its member, if etcd is stacked.
+    pub member: Option<FirstMember>,
+}
+
+impl NewCluster {
+    /// The names of the masters that start together with the first one.
+    pub fn other_names(&self) -> Vec<NodeName> {
+        self.others.iter().map(|it| it.name.clone()).collect()
+    }
 }
 
 /// The configuration may hold a token.

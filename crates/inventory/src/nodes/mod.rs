@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::CaCopy;
 use crate::control_plane::ConfigMap;
 
-pub use checks::{Balancer, BareHosts, EtcdHost, NewCluster, NodeChecks};
+pub use checks::{Balancer, BareHosts, EtcdHost, NewCluster, NodeChecks, StartingMaster};
 pub use kubelet::KubeletFacts;
 pub use newcomers::{Missing, Model, NewHost, Newcomer, Newcomers, Obstacle, SharedFiles};
 pub use resolved::{NameUse, Resolved};

@@ -1,17 +1,37 @@
 //! The configuration with which `apply` runs `kubeadm init`, and its phases on a new master.
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 
 use etcdha_model::{ClusterSpec, without_secret};
 use serde_json::{Value, json};
 
 use super::combine::{Combined, combine};
+use super::component::Component;
 use super::etcd::split_image;
 use super::merge::{api_of, flags};
 use super::user_config::INIT;
 use super::{ClusterConfiguration, KubeadmApi, UserConfig};
 
-/// The documents for the first master.
+/// The phases of `kubeadm init` that start a control plane, apart from those that etcdha always skips.
+const HOST_PHASES: [&str; 6] = [
+    "certs",
+    "kubeconfig",
+    "control-plane",
+    "kubelet-start",
+    "wait-control-plane",
+    "kubelet-finalize",
+];
+
+/// The phases that write to the API.
+const API_PHASES: [&str; 4] = [
+    "upload-config",
+    "mark-control-plane",
+    "bootstrap-token",
+    "addon",
+];
+
+/// The documents for a master of a new cluster.
 #[derive(Clone)]
 pub struct InitConfig {
     /// What all nodes share.
@@ -65,19 +85,7 @@ impl InitConfig {
     /// # Errors
     /// The document has no known version of kubeadm's API.
     pub fn adapt_to_restore(&mut self, old: &RestoredSettings) -> Result<(), String> {
-        let skipped = [
-            "upload-config",
-            "mark-control-plane",
-            "bootstrap-token",
-            "addon",
-        ];
-        if let Value::Array(phases) = &mut self.init["skipPhases"] {
-            phases.extend(skipped.map(Value::from));
-            // This phase needs the token, and kubeadm before 1.26 does not know its name.
-            if self.cluster.version().is_none_or(|it| it.at_least(26)) {
-                phases.push("show-join-command".into());
-            }
-        }
+        self.skip_api_phases(&API_PHASES);
         let api = api_of(&self.init)?;
         let registration = &mut self.init["nodeRegistration"];
         let mut all = flags(registration.get("kubeletExtraArgs")).unwrap_or_default();
@@ -105,6 +113,53 @@ impl InitConfig {
             self.components.push(document);
         }
         Ok(())
+    }
+
+    /// Returns the files for the two calls of kubeadm on a master that starts together with others. The
+    /// first call ends with kubeadm's restart of the kubelet. That has found no API so far, and would
+    /// wait for up to 7 s before it registers the Node, which the second call needs.
+    pub fn in_two_parts(&self, is_first_master: bool) -> [String; 2] {
+        let (mut host, mut api) = (self.clone(), self.clone());
+        host.skip_api_phases(&API_PHASES);
+        api.skip(&HOST_PHASES);
+        if !is_first_master {
+            api.skip_api_phases(&["upload-config/kubeadm", "bootstrap-token", "addon"]);
+        }
+        [host.text(), api.text()]
+    }
+
+    fn skip(&mut self, skipped: &[&str]) {
+        if let Value::Array(phases) = &mut self.init["skipPhases"] {
+            phases.extend(skipped.iter().copied().map(Value::from));
+        }
+    }
+
+    /// Skips phases among which is the one for tokens.
+    fn skip_api_phases(&mut self, skipped: &[&str]) {
+        self.skip(skipped);
+        // This phase needs the token, and kubeadm before 1.26 does not know its name.
+        if self.cluster.version().is_none_or(|it| it.at_least(26)) {
+            self.skip(&["show-join-command"]);
+        }
+    }
+
+    /// Returns true if a flag of the control plane has this address as its value.
+    pub fn has_address_flag(&self, address: IpAddr) -> bool {
+        let sections = Component::ALL.map(|it| &self.cluster.document[it.section()]);
+        let all = sections
+            .into_iter()
+            .filter_map(|it| flags(it.get("extraArgs")));
+        all.flatten().any(|(_, value)| value.parse() == Ok(address))
+    }
+
+    /// Returns the places on the host that the control plane mounts besides kubeadm's own.
+    pub fn extra_volumes(&self) -> Vec<PathBuf> {
+        let lists =
+            Component::ALL.map(|it| self.cluster.document[it.section()]["extraVolumes"].as_array());
+        let volumes = lists.into_iter().flatten().flatten();
+        volumes
+            .filter_map(|it| it["hostPath"].as_str().map(Into::into))
+            .collect()
     }
 
     /// Lets kubeadm give joining nodes this master's CA, in place of the one in the restored data. Its

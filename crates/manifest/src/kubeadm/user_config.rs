@@ -196,6 +196,18 @@ impl UserConfig {
         self.documents.iter().find(|it| it["kind"] == kind)
     }
 
+    /// Returns true if it has settings for the first master only, or other ones for nodes that join.
+    pub fn singles_out_first_master(&self) -> bool {
+        let own_fields = [
+            "/localAPIEndpoint/advertiseAddress",
+            "/nodeRegistration/name",
+            "/nodeRegistration/kubeletExtraArgs",
+            "/patches",
+        ];
+        let has_own = |init: &Value| own_fields.iter().any(|it| init.pointer(it).is_some());
+        self.document(JOIN).is_some() || self.document(INIT).is_some_and(has_own)
+    }
+
     /// A document of `kind` with the settings for a node other than the first: those of the
     /// JoinConfiguration, or else the first node's container runtime.
     pub(super) fn joining(&self, kind: &str, api: KubeadmApi) -> Value {

@@ -41,7 +41,7 @@ fn apply(hosts: &mut BareHosts, spec: &ClusterSpec, on: &NodeName, action: &Acti
     }
 }
 
-/// Turns the first master into a node that serves, if this step is `kubeadm init`.
+/// Turns a master into a node that serves, if this step is `kubeadm init`.
 pub(crate) fn init_cluster(
     inventory: &Inventory,
     facts: &mut ClusterNodes,
@@ -49,7 +49,7 @@ pub(crate) fn init_cluster(
     step: &Step,
 ) {
     if let Action::KubeadmInit(init) = &step.action
-        && init.part == InitPart::Cluster
+        && matches!(init.part, InitPart::Cluster | InitPart::OtherMaster)
         && let Some(on) = &node_of(step)
     {
         let spec = inventory.declared.as_ref();

@@ -31,10 +31,21 @@ pub struct KubeadmInit {
 pub struct InitFiles {
     /// kubeadm's configuration.
     pub config: String,
-    /// The first member of a stacked etcd.
+    /// The host's member of a stacked etcd.
     pub etcd: Option<FirstMember>,
     /// The files to put into [`crate::KubeadmJoin::PATCHES`], by name. They may hold credentials.
     pub patches: Vec<(String, String)>,
+    /// Set if several masters create the cluster together.
+    pub joint: Option<JointStart>,
+}
+
+/// What a master needs to create a cluster together with others.
+#[derive(Clone)]
+pub struct JointStart {
+    /// The text of [`KubeadmInit::UNFINISHED`], which names all of them.
+    pub marker: String,
+    /// The configuration for the phases that need an apiserver. The first one then has the others.
+    pub api_config: String,
 }
 
 /// A member that starts from a prepared log. So its manifest can forbid bootstrapping a cluster
@@ -62,8 +73,14 @@ pub enum InitPart {
     Preflight,
     /// Creates Kubernetes' CA, unless the host has one.
     Ca,
+    /// Creates the keys that all masters share, before several of them start together.
+    Keys,
     /// Creates the cluster.
     Cluster,
+    /// Starts another master together with the first.
+    OtherMaster,
+    /// Records on the first master that all of them have started.
+    Finish,
     /// Starts the first master of a cluster whose etcd has its objects already.
     Restored,
 }
@@ -73,7 +90,10 @@ impl fmt::Display for KubeadmInit {
         f.write_str(match self.part {
             InitPart::Preflight => "kubeadm: check the host and pull the images",
             InitPart::Ca => "kubeadm: make the cluster's CA",
+            InitPart::Keys => "kubeadm: make the keys that all masters share",
             InitPart::Cluster => "kubeadm: create the cluster",
+            InitPart::OtherMaster => "kubeadm: start its control plane",
+            InitPart::Finish => "record that all masters have started",
             InitPart::Restored => "kubeadm: start a control plane on the restored data",
         })
     }
@@ -84,14 +104,17 @@ impl Description for KubeadmInit {
         match self.part {
             InitPart::Preflight => Reversibility::NotNeeded,
             InitPart::Ca => Reversibility::Leaves("the new CA is kept"),
-            InitPart::Cluster => Reversibility::Irreversible(WorkflowRequest::Reset.to_string()),
+            InitPart::Keys => Reversibility::Leaves("the new keys are kept"),
+            InitPart::Cluster | InitPart::OtherMaster | InitPart::Finish => {
+                Reversibility::Irreversible(WorkflowRequest::Reset.to_string())
+            }
             InitPart::Restored => Reversibility::Irreversible("the nodes begin to use it".into()),
         }
     }
 }
 
 impl KubeadmInit {
-    /// Marks a host on which [`InitPart::Cluster`] has begun and not ended, and may be repeated.
-    /// `kubeadm reset` deletes it.
+    /// Marks a host on which [`InitPart::Cluster`] has begun and not ended, and may be repeated. If
+    /// masters start together, the first one keeps it until all have. `kubeadm reset` deletes it.
     pub const UNFINISHED: &str = "/etc/kubernetes/pki/.etcdha-init";
 }

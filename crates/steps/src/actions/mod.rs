@@ -175,7 +175,7 @@ pub use install_service::{InstallService, PackageManager};
 pub use join_with_token::{JoinToken, JoinWithToken};
 pub use keep_directory::KeepDirectory;
 pub use kubeadm_files::{KUBEADM_LEAVES, KUBECONFIGS, needs_content};
-pub use kubeadm_init::{FirstMember, InitFiles, InitPart, KubeadmInit};
+pub use kubeadm_init::{FirstMember, InitFiles, InitPart, JointStart, KubeadmInit};
 pub use kubeadm_join::{JoinPart, KubeadmJoin};
 pub use kubeadm_reset::KubeadmReset;
 pub use kubeadm_write::KubeadmWrite;

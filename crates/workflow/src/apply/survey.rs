@@ -1,8 +1,9 @@
 //! What the agents read ahead for a plan of `apply`: see [`Survey`].
 
+use std::path::Path;
 use std::sync::Arc;
 
-use etcdha_host::{Observation, stat};
+use etcdha_host::Observation;
 use etcdha_inventory::Part;
 use etcdha_inventory::nodes::is_node;
 use etcdha_model::MemberSpec;
@@ -35,7 +36,7 @@ pub(crate) fn read_ahead(spec: &Cluster, member: &MemberSpec) {
     let node = spec.node(member);
     if !member.is_worker() {
         let _ = etcd_hosts(spec, &[member]);
-        let _ = stat::exists(node.path(KubeadmInit::UNFINISHED));
+        let _ = node.read(Path::new(KubeadmInit::UNFINISHED));
     }
     if !is_node(member) {
         return;

@@ -38,7 +38,7 @@ pub(super) fn observe(
     let ca = certificates_dir(&old.pods).join("ca.crt");
     let ca = request.backup.read(Origin::Master, ca).unwrap_or_default();
     let reachable = preflight::reachable(spec).into_iter();
-    let nodes = observe_nodes(spec, reachable, ca, is_resumed.then_some(first))?;
+    let nodes = observe_nodes(spec, reachable, ca, is_resumed.then_some(first).as_slice())?;
     let own = nodes.iter().find(|node| node.member == *first);
     let installed = own.map(|it| check_hosts::versions(apply, it)).transpose()?;
     let adapted = request.adapted(old, first, inventory)?;
@@ -57,6 +57,7 @@ pub(super) fn observe(
         facts,
         config,
         first_member: old.first_member(spec, first)?,
+        others: Vec::new(),
         external: external.to_vec(),
         is_resumed,
         notes: Vec::new(),
@@ -123,6 +124,7 @@ pub(super) fn init_files(bare: &Bare, patches: Vec<(String, String)>) -> FirstMa
     FirstMaster {
         certificates_dir: bare.facts.kubeadm.config.certificates_dir().to_owned(),
         files: Transient::new(InitFiles {
+            joint: None,
             config: config.text(),
             etcd: bare.first_member.clone(),
             patches,

@@ -185,7 +185,7 @@ fn kubeadm_files(
     }
     let mut patches = Vec::new();
     if wanted.needs_patches {
-        let nodes = observe_nodes(&spec, [member].into_iter(), &[], None)?;
+        let nodes = observe_nodes(&spec, [member].into_iter(), &[], &[])?;
         let facts = expected_facts(&spec, member, nodes, &config, api)?;
         for own in &facts.nodes {
             let rendered = newcomers::render(request, &facts, own, &node)?;
@@ -196,6 +196,7 @@ fn kubeadm_files(
         config.use_patches(KubeadmJoin::PATCHES);
     }
     Ok(Transient::new(InitFiles {
+        joint: None,
         config: config.text(),
         etcd: None,
         patches,

@@ -77,23 +77,41 @@ pub fn has_cluster(name: &NodeName, found: &str) -> Refusal {
     Refusal::new(RefusalId::ClusterExists, what, fix)
 }
 
-/// The first member of a stacked etcd, with the ID that etcd itself would give it.
+/// The only member of a new stacked etcd.
 pub fn first_member(
     spec: &ClusterSpec,
     first: &MemberSpec,
 ) -> Result<Option<FirstMember>, Refusal> {
+    one_of_first_members(spec, first, &[first])
+}
+
+/// One of `all` members with which a stacked etcd begins. They have the IDs that etcd itself would give
+/// them.
+pub fn one_of_first_members(
+    spec: &ClusterSpec,
+    first: &MemberSpec,
+    all: &[&MemberSpec],
+) -> Result<Option<FirstMember>, Refusal> {
     if spec.topology != Topology::Stacked {
         return Ok(None);
     }
-    let name = first.etcd_name().to_owned();
-    let url = spec.peer_url(first);
+    let peers = Vec::from_iter(
+        all.iter()
+            .map(|it| (it.etcd_name().to_owned(), spec.peer_url(it))),
+    );
+    let urls = peers
+        .iter()
+        .map(|(name, url)| (name.clone(), vec![url.to_string()]));
     let token = spec.etcd.cluster_token.as_deref().unwrap_or(DEFAULT_TOKEN);
-    let cluster = BootstrapCluster::new([(name.clone(), vec![url.to_string()])], token);
-    let cluster = cluster.map_err(unrenderable)?;
+    let cluster = BootstrapCluster::new(urls, token).map_err(unrenderable)?;
     // The renderer refuses a member that joins nobody, because it assumes an empty disk.
-    let config = pod_config(spec, first, vec![(name, url)], ClusterState::New);
+    let config = pod_config(spec, first, peers, ClusterState::New);
     let manifest = joining_pod(&render(&config).map_err(unrenderable)?).map_err(unrenderable)?;
-    Ok(cluster.members().first().map(|member| FirstMember {
+    let own = cluster
+        .members()
+        .iter()
+        .find(|it| it.name == first.etcd_name());
+    Ok(own.map(|member| FirstMember {
         manifest,
         data_dir: spec.data_dir(&first.name).to_owned(),
         segment: Some(empty_segment(&cluster, member)),

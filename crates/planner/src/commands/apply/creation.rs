@@ -1,20 +1,21 @@
-//! The phases that create a cluster on bare hosts, up to its first apiserver. The other nodes then join
-//! it as they would join any cluster, so the plan shows only an outline of that.
+//! The phases that create a cluster on bare hosts, until its masters serve: all of them
+//! (`joint_start.rs`), or else the first. The other nodes then join it as they would join any cluster, so
+//! the plan shows only an outline of that.
 //!
 //! A marker file on the first master tells an unfinished `kubeadm init`, which is repeated, from a
-//! cluster, which is never initialised again. etcdha writes the first member's log itself, so that member
-//! runs with `--initial-cluster-state=existing` from the start and is never restarted for it.
+//! cluster, which is never initialised again. etcdha writes the first members' logs itself, so they
+//! run with `--initial-cluster-state=existing` from the start and are never restarted for it.
 
 use etcdha_inventory::issuance::{CaState, Issuance};
 use etcdha_inventory::node_setup::SetupPart;
-use etcdha_inventory::nodes::{BareHosts, ClusterNodes, EtcdHost, Missing, NewCluster};
+use etcdha_inventory::nodes::{BareHosts, Missing, NewCluster};
 use etcdha_model::{ClusterSpec, NodeName, Refusal};
 use etcdha_steps::{Action, InitFiles, InitPart, KubeadmInit, Plan, Step, Transient};
 
 use super::external_etcd::{self, Part, own_hosts};
 use super::order::add_etcd_names;
 use super::stage::{Stage, of_steps};
-use super::{ApplyFacts, addons, create, join};
+use super::{ApplyFacts, addons, create, front_end, join, joint_start};
 use crate::Planning;
 use crate::commands::frontend::proxy;
 use crate::commands::issue;
@@ -150,17 +151,7 @@ impl Phase {
                 ensure_etcd_is_unused(cluster()?, hosts)?;
                 of_steps(vec![init(observed, cluster()?, InitPart::Ca)?])
             }
-            Self::Init => {
-                // The first master needs only its own part of the front end.
-                let mut plan = Stage::Frontend.plan(request, observed)?;
-                let (_, facts) = observed.require_nodes()?;
-                // The earlier steps may still run beside `kubeadm init`, which needs these files.
-                plan.steps
-                    .splice(0..0, super::components::first_files(request, facts)?);
-                plan.steps
-                    .push(init(observed, cluster()?, InitPart::Cluster)?.independent());
-                plan
-            }
+            Self::Init => start(request, creation, cluster()?)?,
         };
         Ok(Plan {
             headline: self.headline().to_owned(),
@@ -169,16 +160,42 @@ impl Phase {
     }
 }
 
-/// Returns the cluster file as etcd's certificates need it, and the nodes that get them: the external
+fn start(
+    request: &Planning<NodesRequest>,
+    creation: &CreationFacts,
+    cluster: &NewCluster,
+) -> Result<Plan, Refusal> {
+    let (spec, observed) = (&request.spec, &creation.apply);
+    let (_, facts) = observed.require_nodes()?;
+    let front_end = front_end::install(spec, facts, &observed.setup, cluster.other_names())?.steps;
+    let mut steps = super::components::first_files(request, facts)?;
+    if cluster.others.is_empty() {
+        // The first master needs only its own part of the front end.
+        steps.extend(front_end);
+        steps.push(init(observed, cluster, InitPart::Cluster)?.independent());
+    } else {
+        let has_etcd_ca = creation.hosts.has_default_ca;
+        steps.extend(joint_start::steps(
+            spec,
+            &facts.source,
+            cluster,
+            has_etcd_ca,
+            front_end,
+        ));
+    }
+    Ok(of_steps(steps))
+}
+
+/// Returns the cluster file as etcd's certificates need it, and the nodes that get them: the first
 /// members and the first master.
 ///
 /// # Errors
 /// No unit can be rendered from the cluster file.
 pub fn certificate_holders(
     spec: &ClusterSpec,
-    masters: Option<&ClusterNodes>,
-    external: &[EtcdHost],
+    creation: &CreationFacts,
 ) -> Result<(ClusterSpec, Vec<NodeName>), Refusal> {
+    let (masters, external) = (creation.apply.nodes.as_ref(), &creation.hosts.external);
     let mut spec = spec.clone();
     let mut nodes = Vec::from_iter(
         own_hosts(&spec, external)?
@@ -189,6 +206,12 @@ pub fn certificate_holders(
         add_etcd_names(&mut spec, facts);
         nodes.push(facts.source.clone());
     }
+    let others = creation.cluster.iter().flat_map(|it| &it.others);
+    nodes.extend(
+        others
+            .filter(|it| it.member.is_some())
+            .map(|it| it.name.clone()),
+    );
     Ok((spec, nodes))
 }
 
@@ -196,10 +219,10 @@ fn certificates(
     request: &Planning<NodesRequest>,
     creation: &CreationFacts,
 ) -> Result<Plan, Refusal> {
-    let (observed, hosts) = (&creation.apply, &creation.hosts);
+    let hosts = &creation.hosts;
     let found = creation.issuance.clone();
     let mut found = found.ok_or_else(|| not_collected("etcd's certificates"))?;
-    let (spec, _) = certificate_holders(&request.spec, observed.nodes.as_ref(), &hosts.external)?;
+    let (spec, _) = certificate_holders(&request.spec, creation)?;
     // A CA that the file names is never made, except where `apply` itself has said it would be.
     let is_first = !found.has_ca_certificate && hosts.external.iter().all(|host| !host.has_data);
     if is_first
@@ -262,6 +285,7 @@ fn init(observed: &ApplyFacts, cluster: &NewCluster, part: InitPart) -> Result<S
         config: cluster.config.text(),
         etcd: cluster.first_member.clone(),
         patches: Vec::new(),
+        joint: None,
     };
     let init = KubeadmInit {
         part,
@@ -273,10 +297,22 @@ fn init(observed: &ApplyFacts, cluster: &NewCluster, part: InitPart) -> Result<S
 }
 
 /// The main steps by which the other nodes join.
-pub fn outline(request: &Planning<NodesRequest>, observed: &ApplyFacts) -> Result<Plan, Refusal> {
+pub fn outline(
+    request: &Planning<NodesRequest>,
+    creation: &CreationFacts,
+) -> Result<Plan, Refusal> {
+    let observed = &creation.apply;
     let proxies = require_present(&observed.setup.proxies, "the state of the proxies")?;
     let mut facts = observed.require_nodes()?.1.clone();
-    facts.nodes.retain(|node| node.member.name != facts.source);
+    let mut started = creation
+        .cluster
+        .as_ref()
+        .map(NewCluster::other_names)
+        .unwrap_or_default();
+    started.push(facts.source.clone());
+    facts
+        .nodes
+        .retain(|node| !started.contains(&node.member.name));
     for node in facts.nodes.iter().filter(|it| it.is_new_master()) {
         let missing = Missing {
             files: facts.kubeadm.config.shared_keys(),

@@ -2,7 +2,7 @@
 
 use etcdha_inventory::node_setup::NodeSetup;
 use etcdha_inventory::nodes::{ClusterNodes, NodeChecks};
-use etcdha_model::{ApiserverUrl, ClusterSpec, Host, Refusal};
+use etcdha_model::{ApiserverUrl, ClusterSpec, Host, NodeName, Refusal};
 use etcdha_steps::{Plan, Step};
 
 use super::stage::of_steps;
@@ -27,10 +27,12 @@ pub fn request(spec: &ClusterSpec, facts: &ClusterNodes) -> InstallRequest {
 }
 
 /// Plans `frontend install`. Its notes are left out, because they name what `apply` does next.
+/// The masters `starting` are about to create the cluster together with the first one.
 pub(super) fn install(
     spec: &ClusterSpec,
     facts: &ClusterNodes,
     setup: &NodeSetup,
+    starting: Vec<NodeName>,
 ) -> Result<Plan, Refusal> {
     if spec.frontend.vip.is_none() {
         return Ok(Plan::default());
@@ -45,7 +47,11 @@ pub(super) fn install(
     }
     // A host that was reset by hand may have another cluster's CA in its old front end, so the hosts'
     // own copies do not count.
-    let plan = plan_with_ca(&request(spec, facts), &hosts, || Ok(found.ca.clone()))?;
+    let request = InstallRequest {
+        starting,
+        ..request(spec, facts)
+    };
+    let plan = plan_with_ca(&request, &hosts, || Ok(found.ca.clone()))?;
     Ok(of_steps(
         plan.steps.into_iter().map(Step::independent).collect(),
     ))

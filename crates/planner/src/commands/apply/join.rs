@@ -70,6 +70,7 @@ pub fn preflight(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<
             ),
             certificates_dir: facts.kubeadm.config.certificates_dir().to_owned(),
             files: Transient::new(InitFiles {
+                joint: None,
                 config,
                 etcd: None,
                 patches: Vec::new(),

@@ -31,6 +31,7 @@ pub mod hosts;
 pub mod http_proxy;
 pub mod inputs;
 pub mod join;
+pub mod joint_start;
 pub mod kube_proxy;
 pub mod kubelet;
 pub mod masters;

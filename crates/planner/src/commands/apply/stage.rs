@@ -152,7 +152,9 @@ impl Stage {
             Self::Configure => configure(spec, nodes()?, setup)?,
             Self::BypassProxy => of_steps(http_proxy::plan(spec, nodes()?, setup)?),
             Self::KubeProxy => kube_proxy::before_frontend(spec, nodes()?),
-            Self::Frontend | Self::OwnApiserver => front_end::install(spec, nodes()?, setup)?,
+            Self::Frontend | Self::OwnApiserver => {
+                front_end::install(spec, nodes()?, setup, Vec::new())?
+            }
             Self::Clients => {
                 let mut plan = clients::plan(spec, nodes()?);
                 plan.steps.extend(published::step(spec, nodes()?));

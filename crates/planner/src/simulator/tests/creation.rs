@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 use etcdha_examples::empty_setup;
-use etcdha_inventory::nodes::{BareHosts, EtcdHost, NewCluster};
+use etcdha_inventory::nodes::{BareHosts, EtcdHost, NewCluster, StartingMaster};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_manifest::kubeadm::UserConfig;
 use etcdha_model::{ClusterSpec, MemberSpec, Topology};
@@ -50,7 +50,7 @@ fn spec(masters: usize, workers: usize, external: usize) -> ClusterSpec {
     ClusterSpec::parse(&text).unwrap().spec
 }
 
-fn bare_hosts(spec: &ClusterSpec) -> CreationFacts {
+fn bare_hosts(spec: &ClusterSpec, starting: usize) -> CreationFacts {
     let host = |member: &MemberSpec| EtcdHost {
         member: member.clone(),
         has_data: false,
@@ -85,14 +85,24 @@ fn bare_hosts(spec: &ClusterSpec) -> CreationFacts {
             .map(bare)
             .collect();
         let installed = ["v1.34.3"; 2].map(|version| version.parse().ok());
-        let (config, ..) =
-            first_master::configuration(spec.clone(), &UserConfig::default(), first, installed)
-                .unwrap();
-        let first_member = create::first_member(spec, first).unwrap();
+        let configure = |master| {
+            let user = UserConfig::default();
+            first_master::configuration(spec.clone(), &user, master, installed.clone())
+                .unwrap()
+                .0
+        };
+        let starting = Vec::from_iter(spec.control_planes().take(starting));
+        let member = |master| create::one_of_first_members(spec, master, &starting).unwrap();
+        let others = starting[1..].iter().map(|master| StartingMaster {
+            name: master.name.clone(),
+            config: configure(master),
+            member: member(master),
+        });
         start.cluster = Some(NewCluster {
-            config,
-            first_member,
+            config: configure(first),
+            first_member: member(first),
             is_resumed: false,
+            others: others.collect(),
         });
         start.apply.setup = empty_setup(spec, &facts);
         start.apply.nodes = Some(facts);
@@ -121,10 +131,12 @@ fn check(step: &Step, facts: &CreationFacts) {
                     .iter()
                     .any(|host| could_found_a_cluster(host, external.len()))
             );
-            let front_end = &facts.apply.setup.front_ends.known().unwrap().hosts[0];
+            let mut front_ends = facts.apply.setup.front_ends.known().unwrap().hosts.iter();
+            let front_end = front_ends.find(|it| step.on == (&it.name).into()).unwrap();
             let names = String::from_utf8_lossy(&front_end.files[Path::new("/etc/hosts")].bytes);
             assert!(
-                init.part == InitPart::Ca || names.contains("api.prod.internal"),
+                matches!(init.part, InitPart::Ca | InitPart::Keys)
+                    || names.contains("api.prod.internal"),
                 "kubeadm could not reach the endpoint"
             );
         }
@@ -158,13 +170,22 @@ fn create(spec: &ClusterSpec, facts: &mut CreationFacts, limit: usize) -> usize 
 
 #[test]
 fn after_a_kill_at_any_step_the_next_run_creates_the_same_cluster() {
-    for (masters, workers) in [(0, 0), (1, 0), (1, 1), (3, 0), (3, 2)] {
+    let shapes = [
+        (0, 0, 0),
+        (1, 1, 0),
+        (1, 1, 1),
+        (3, 1, 0),
+        (3, 1, 2),
+        (3, 3, 0),
+        (3, 3, 2),
+    ];
+    for (masters, starting, workers) in shapes {
         for external in [0, 1, 3]
             .into_iter()
             .filter(|external| masters + external > 0)
         {
             let spec = spec(masters, workers, external);
-            let start = bare_hosts(&spec);
+            let start = bare_hosts(&spec, starting);
             for limit in 0..create(&spec, &mut start.clone(), usize::MAX) {
                 let mut facts = start.clone();
                 create(&spec, &mut facts, limit);
@@ -177,10 +198,7 @@ fn after_a_kill_at_any_step_the_next_run_creates_the_same_cluster() {
                         .all(|host| host.has_member && !could_found_a_cluster(host, external))
                 );
                 let nodes = facts.apply.nodes.iter().flat_map(|all| &all.nodes);
-                assert_eq!(
-                    nodes.filter(|node| node.has_apiserver()).count(),
-                    masters.min(1)
-                );
+                assert_eq!(nodes.filter(|node| node.has_apiserver()).count(), starting);
             }
         }
     }

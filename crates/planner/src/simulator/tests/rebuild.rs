@@ -147,6 +147,7 @@ fn add_master(facts: &mut Rebuilding, spec: &ClusterSpec, first: &MemberSpec) {
     facts.first_master = Some(FirstMaster {
         certificates_dir: in_pki(""),
         files: Transient::new(InitFiles {
+            joint: None,
             config: String::new(),
             etcd: first_member(spec, first).unwrap(),
             patches: Vec::new(),

@@ -135,14 +135,13 @@ pub(crate) fn creation_facts(request: &ApplyRequest, external: &[EtcdHost]) -> C
     }
 }
 
-/// Adds the certificates of the first master and of the external members. Returns the CA, if it exists.
+/// Adds the certificates of the first master and of the first members. Returns the CA, if it exists.
 pub(crate) fn add_certificates(
     request: &ApplyRequest,
     facts: &mut CreationFacts,
 ) -> Result<Option<CertificateAuthority>, ObserveError> {
+    let (spec, nodes) = certificate_holders(&request.spec, facts)?;
     let hosts = &mut facts.hosts;
-    let (spec, nodes) =
-        certificate_holders(&request.spec, facts.apply.nodes.as_ref(), &hosts.external)?;
     let (_, found) = observe_certificates(request, &request.spec.with_spec(spec), nodes)?;
     facts.issuance = Some(found.observed);
     let has_no_masters = request.spec.control_planes().next().is_none();

@@ -1,8 +1,9 @@
-//! Creates a cluster on bare hosts: its etcd, and its first master if it has masters.
+//! Creates a cluster on bare hosts: its etcd, and its masters if it has any.
 //!
 //! Masters that were all reinstalled need a restore, not a new cluster beside their workers.
 
 pub(crate) mod etcd;
+mod joint_start;
 pub(crate) mod observe;
 
 use etcdha_engine::{Context, Events};
@@ -59,10 +60,7 @@ impl Creation {
             }
         }
         let first_outlined = plan.steps.len();
-        plan.append_phase(creation::outline(
-            &creation.request.planning(),
-            &after.apply,
-        )?);
+        plan.append_phase(creation::outline(&creation.request.planning(), &after)?);
         creation.later = plan.steps[first_outlined..].to_vec();
         if !creation.later.is_empty() {
             plan.add_detail(format!(
@@ -181,5 +179,5 @@ impl phases::Phase for Phase {
 pub(crate) fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
     let mut facts = bare.creation_facts(request);
     setup::add(request, &[SetupPart::Proxies], &mut facts.apply)?;
-    Ok(creation::outline(&request.planning(), &facts.apply)?)
+    Ok(creation::outline(&request.planning(), &facts)?)
 }

@@ -5,22 +5,24 @@ use std::path::Path;
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::nodes::{
     AbsentFacts, BareHosts, ClusterNodes, EtcdHost, KubeProxyFacts, KubeadmFacts, NODE_CA,
-    NewCluster, Newcomers, NodeFacts, is_node,
+    NewCluster, Newcomers, NodeFacts, StartingMaster, is_node,
 };
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
 use etcdha_model::host::DataDirState;
 use etcdha_model::{MemberSpec, Topology};
 use etcdha_planner::commands::apply as planner;
 use etcdha_planner::commands::apply::clients::api_of;
+use etcdha_planner::commands::apply::create::one_of_first_members;
 use etcdha_planner::commands::apply::creation::CreationFacts;
 use etcdha_planner::commands::apply::first_master::{
     configuration, ensure_flex_volume_dir, ensure_has_files, first_master, needed_files,
 };
+use etcdha_planner::commands::apply::joint_start::declared_files;
 use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_steps::{FirstMember, KubeadmInit, Plan};
 use serde_json::Value;
 
-use super::etcd;
+use super::{etcd, joint_start};
 use crate::apply::observe::{etcd_hosts, observe_node};
 use crate::apply::{ApplyRequest, absent, check_hosts, preflight, shared_files};
 use crate::{Cluster, ObserveError};
@@ -32,6 +34,8 @@ pub(crate) struct Bare {
     pub(crate) config: InitConfig,
     /// Only a stacked etcd has one.
     pub(crate) first_member: Option<FirstMember>,
+    /// The masters that start together with the first one.
+    pub(crate) others: Vec<StartingMaster>,
     /// The hosts of an external etcd.
     pub(crate) external: Vec<EtcdHost>,
     /// True if an earlier `kubeadm init` has not ended.
@@ -39,12 +43,23 @@ pub(crate) struct Bare {
     pub(crate) notes: Vec<String>,
 }
 
-/// True if no master has finished `kubeadm init` or joined. With a master out of reach, that is not
-/// known.
+/// True if no master has joined or finished `kubeadm init`, together with all that it has begun with.
+/// With a master out of reach, that is not known.
 pub(crate) fn is_due(spec: &Cluster, skipped: &[MemberSpec]) -> Result<bool, ObserveError> {
-    for master in spec.control_planes() {
-        let has = |path: &str| stat::exists(spec.node(master).path(path));
-        if skipped.contains(master) || (has(ADMIN_CONF)? && !has(KubeadmInit::UNFINISHED)?) {
+    let mut resumed = Vec::new();
+    if let Some(first) = spec
+        .control_planes()
+        .next()
+        .filter(|it| !skipped.contains(it))
+    {
+        resumed = joint_start::resumed(spec, first)?;
+    }
+    for master in spec.control_planes().filter(|it| !resumed.contains(it)) {
+        let node = spec.node(master);
+        if skipped.contains(master)
+            || (stat::exists(node.path(ADMIN_CONF))?
+                && node.read(Path::new(KubeadmInit::UNFINISHED))?.is_none())
+        {
             return Ok(false);
         }
     }
@@ -56,28 +71,31 @@ pub(crate) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     let spec = &request.spec;
     let first = first_master(spec)?;
     let node = spec.node(first);
-    let is_resumed = stat::exists(node.path(KubeadmInit::UNFINISHED))?;
+    let resumed = joint_start::resumed(spec, first)?;
+    let is_resumed = !resumed.is_empty();
     let ca = node.read(Path::new(NODE_CA))?.unwrap_or_default();
-    let nodes = observe_nodes(spec, spec.members.iter(), &ca, is_resumed.then_some(first))?;
-    let hosts = observe_hosts(request, is_resumed.then_some(first))?;
+    let nodes = observe_nodes(spec, spec.members.iter(), &ca, &resumed)?;
+    let hosts = observe_hosts(request, &resumed)?;
     planner::create::check(spec, &hosts, &nodes, request.add.allow_two)?;
     let founder = nodes.iter().find(|node| node.member == *first);
     let installed = founder
         .map(|node| check_hosts::versions(request, node))
         .transpose()?;
-    let (config, api, notes) = configuration(
-        spec.spec.clone(),
-        &request.inputs.kubeadm,
-        first,
-        installed.unwrap_or_default(),
-    )?;
+    let installed = installed.unwrap_or_default();
+    let configure = |master| {
+        configuration(
+            spec.spec.clone(),
+            &request.inputs.kubeadm,
+            master,
+            installed.clone(),
+        )
+    };
+    let (config, api, notes) = configure(first)?;
     let facts = expected_facts(spec, first, nodes, &config, api)?;
     planner::preflight::check_nodes(&facts)?;
-    let mut lacking = Vec::new();
+    let (mut lacking, declared) = (Vec::new(), declared_files(spec));
     for path in needed_files(&config) {
-        let is_declared = planner::inputs::component_files(spec).any(|file| file.path == path)
-            || spec.encryption_file().as_ref() == Some(&path);
-        if !is_declared && !stat::exists(node.path(&path))? {
+        if !declared.contains(&path) && !stat::exists(node.path(&path))? {
             lacking.push(path);
         }
     }
@@ -88,10 +106,24 @@ pub(crate) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
         &flex_volumes,
         shared_files::can_have(&node, &flex_volumes)?,
     )?;
+    let starting = if is_resumed {
+        resumed
+    } else {
+        joint_start::starting(request, &config, first)?
+    };
+    let mut others = Vec::new();
+    for master in starting.iter().skip(1) {
+        others.push(StartingMaster {
+            name: master.name.clone(),
+            config: configure(master)?.0,
+            member: one_of_first_members(spec, master, &starting)?,
+        });
+    }
     Ok(Bare {
         facts,
         config,
-        first_member: planner::create::first_member(spec, first)?,
+        first_member: one_of_first_members(spec, first, &starting)?,
+        others,
         external: hosts.external,
         is_resumed,
         notes,
@@ -104,7 +136,7 @@ pub(crate) fn observe_nodes<'m>(
     spec: &Cluster,
     members: impl Iterator<Item = &'m MemberSpec>,
     ca: &[u8],
-    resumed: Option<&MemberSpec>,
+    resumed: &[&MemberSpec],
 ) -> Result<Vec<NodeFacts>, ObserveError> {
     let members = members.filter(|it| is_node(it));
     let nodes = parallel_map(members, |it| {
@@ -113,7 +145,7 @@ pub(crate) fn observe_nodes<'m>(
     let mut nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
     for node in nodes
         .iter_mut()
-        .filter(|node| Some(&node.member) == resumed)
+        .filter(|node| resumed.contains(&&node.member))
     {
         node.kubeconfigs.clear();
         node.manifests = [false; 3];
@@ -159,7 +191,7 @@ pub(crate) fn expected_facts(
 /// does not count.
 fn observe_hosts(
     request: &ApplyRequest,
-    resumed: Option<&MemberSpec>,
+    resumed: &[&MemberSpec],
 ) -> Result<BareHosts, ObserveError> {
     let spec = &request.spec;
     let mut hosts = BareHosts {
@@ -170,7 +202,7 @@ fn observe_hosts(
     let stacked = spec
         .control_planes()
         .filter(|_| spec.topology == Topology::Stacked);
-    for master in stacked.filter(|master| Some(*master) != resumed) {
+    for master in stacked.filter(|master| !resumed.contains(master)) {
         if spec.node(master).data_dir(spec.data_dir(&master.name))? != DataDirState::Empty {
             hosts.with_data.push(master.name.clone());
         }
@@ -191,6 +223,7 @@ impl Bare {
             config: self.config.clone(),
             first_member: self.first_member.clone(),
             is_resumed: self.is_resumed,
+            others: self.others.clone(),
         });
         facts
     }

@@ -44,6 +44,8 @@ pub struct InstallRequest {
     pub image: Option<String>,
     /// The program on the hosts, for units; by default the one that each node has.
     pub binary: Option<PathBuf>,
+    /// The masters that are about to create the cluster together with the first one.
+    pub starting: Vec<NodeName>,
 }
 
 impl InstallRequest {
@@ -57,6 +59,7 @@ impl InstallRequest {
             may_take_name: false,
             image: None,
             binary: None,
+            starting: Vec::new(),
         }
     }
 }

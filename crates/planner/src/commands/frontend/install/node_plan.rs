@@ -57,7 +57,8 @@ impl NodeRole {
             };
         }
         let is_running = node.reaches_apiserver || all.iter().any(|other| other.serves);
-        let bootstraps = is_first_master(spec, member) && !is_running;
+        let bootstraps = (is_first_master(spec, member) && !is_running)
+            || request.starting.contains(&member.name);
         let resolves_to_self = resolves_to_self(spec, member, node.serves || bootstraps);
         let controller_files = [pod_path(), unit_path(), frontend_files::config_path()];
         let was_installed = controller_files
