@@ -207,6 +207,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             Changed::Nothing => None,
             Changed::Applied(finished) => Some(finished.receipt),
         };
+        let observation = apply::observe_result(&spec);
         super::snapshot::remember_keys(&spec, session);
         let access = access()?;
         let (verdict, mut warnings) = tokio::join!(
@@ -218,6 +219,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             )),
             Box::pin(apply::dependents(&spec, access.timeout)),
         );
+        drop(observation);
         let mut verdict = verdict.map_err(|error| etcd::cluster_error(&error))?;
         if !no_restart {
             verdict.require_restarts_of(&plan);

@@ -1,9 +1,11 @@
 //! Asks at the end of `apply` whether any one master may die.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_host::Observation;
 use etcdha_inventory::{Inventory, Part};
 use etcdha_model::etcd::{ClusterError, MemberView};
 use etcdha_model::request::Query;
@@ -20,6 +22,7 @@ use super::{observe, preflight};
 use crate::Cluster;
 use crate::collect::control_plane::pinned_workloads;
 use crate::collect::{Purpose, Sources, collect};
+use crate::hosts::survey::Survey;
 use crate::run::Run;
 
 /// How long the new nodes get to start their pods, and the front ends to notice their apiservers.
@@ -29,6 +32,21 @@ const SETTLE: Duration = Duration::from_secs(60);
 const CONFIRM: Duration = Duration::from_secs(3);
 
 const INTERVAL: Duration = Duration::from_millis(500);
+
+const PARTS: [Part; 7] = [
+    Part::Etcd,
+    Part::Setups,
+    Part::NextStarts,
+    Part::Databases,
+    Part::Runs,
+    Part::Apiservers,
+    Part::ControlPlane,
+];
+
+/// Begins an observation in which [`verify`] and [`dependents`] share their reads and connections.
+pub fn observe_result(spec: &Cluster) -> Arc<Observation> {
+    Survey::of(&PARTS).begin(spec)
+}
 
 /// The state in which `apply` leaves the cluster.
 pub struct Verdict {
@@ -126,20 +144,11 @@ pub async fn verify(
         run: Some(run),
         ..Sources::new(Purpose::Verdict, Some(spec), access)
     };
-    let parts = [
-        Part::Etcd,
-        Part::Setups,
-        Part::NextStarts,
-        Part::Databases,
-        Part::Runs,
-        Part::Apiservers,
-        Part::ControlPlane,
-    ];
     let is_up = |master| spec.host(master).login_error().is_none();
     let may_settle = has_changed && spec.control_planes().all(is_up);
     let timeout = if may_settle { SETTLE } else { CONFIRM };
     loop {
-        let inventory = collect(sources, &parts).with_etcd()?;
+        let inventory = collect(sources, &PARTS).with_etcd()?;
         let etcd = ClusterStatus::of(&inventory);
         let facts = etcd.as_ref().zip(inventory.control_plane.known());
         let mut control_plane = facts.map(|(etcd, facts)| evaluate(spec, etcd, facts));
@@ -161,6 +170,7 @@ pub async fn verify(
             });
         }
         sleep(INTERVAL).await;
+        spec.hosts.forget_answers();
     }
 }
 
