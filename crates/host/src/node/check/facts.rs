@@ -71,9 +71,14 @@ const RUNTIMES: [&str; 4] = ["containerd", "crio", "dockerd", "cri-dockerd"];
 /// A file can't be read.
 pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, FileError> {
     let text = |path: &str| text(node, path);
-    let has_etcd = node.runs("etcd")?;
+    let mut has_etcd = node.runs("etcd")?;
     let listeners = Vec::from_iter(listeners(node)?.iter().map(SocketAddr::port));
     let taken_ports = roles.etcd_ports.iter().copied();
+    if !has_etcd && taken_ports.clone().any(|port| listeners.contains(&port)) {
+        // A member that a killed run has started may have appeared between the two reads.
+        node.host.forget_answers();
+        has_etcd = node.runs("etcd")?;
+    }
     let kubelet = text(kubelet::CONFIG)?;
     let fstab = text("/etc/fstab")?;
     let leftovers = match node.data_dir(data_dir)? {
