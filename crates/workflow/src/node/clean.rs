@@ -19,7 +19,7 @@ use etcdha_planner::frontend_files::{HOSTS, config_path};
 use etcdha_planner::member_files::etcd_manifest;
 use etcdha_steps::{
     Action, ChangeKernel, CleanFrontend, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt,
-    RemoveFile, WriteFile,
+    RemoveFile, Step, WriteFile,
 };
 
 use super::check::NodeCheckError;
@@ -57,8 +57,7 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
     let is_done = receipt.steps.iter().all(|record| record.state.is_done());
     for (step, record) in receipt.plan.steps.iter().zip(&receipt.steps) {
         match receipt.command() {
-            // Its other steps stop former members, on hosts that may stay prepared.
-            COMMAND | RESET if is_done && step.depends_on == DependsOn::OwnHost => {
+            command if is_done && cleans(command, step) => {
                 prepared.remove(step.on.name());
             }
             command if record.state.has_begun() && prepares(command, &step.action) => {
@@ -72,6 +71,17 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
             _ => {}
         }
     }
+}
+
+/// True for a step on a host whose preparation is reverted. Other steps stop former members, or update
+/// the front ends of nodes that stay.
+fn cleans(command: &str, step: &Step) -> bool {
+    let reverts = match &step.action {
+        Action::KubeadmReset(_) | Action::CleanFrontend(_) | Action::ChangeKernel(_) => true,
+        Action::RemoveFile(file) => FILES.iter().any(|path| file.path == Path::new(path)),
+        _ => false,
+    };
+    step.depends_on == DependsOn::OwnHost && (command == COMMAND || (command == RESET && reverts))
 }
 
 /// True for a step that makes a host ready to join: of `node prepare`, or of its front end.
@@ -303,6 +313,24 @@ mod tests {
             other => format!("{other}\n"),
         });
         lines.collect()
+    }
+
+    #[test]
+    fn a_node_stays_prepared_when_the_reset_of_another_updates_its_front_end() {
+        let restart = Action::SetService(etcdha_steps::SetService {
+            unit: "etcdha-frontend".into(),
+            runs: true,
+            at_boot: false,
+            release: None,
+        });
+        let reset = Plan {
+            command: RESET.into(),
+            steps: vec![Step::new("w1", restart).independent()],
+            ..Plan::default()
+        };
+        let mut prepared = Prepared::from([("w1".to_owned(), Vec::new())]);
+        apply_receipt(&mut prepared, &applied(&reset));
+        assert!(prepared.contains_key("w1"));
     }
 
     #[test]
