@@ -45,17 +45,21 @@ enum Command {
     /// Benchmark etcdha against kubeadm: one master's etcd joins another's
     BenchJoin(bench::Options),
     /// Benchmark etcdha on mounted root directories against etcdha over ssh
-    BenchSsh(bench::SshOptions),
+    BenchSsh(bench::CommonOptions),
     /// Measure the time and memory of doctor with 5, 10 and 100 hosts
-    BenchDoctor(bench::SshOptions),
+    BenchDoctor(bench::CommonOptions),
     /// Benchmark apply against the kubeadm commands that it replaces
     BenchApply(bench::ApplyOptions),
     /// Benchmark the rebuild of a lost master against a script
-    BenchRebuild(bench::ApplyOptions),
+    BenchRebuild(bench::CommonOptions),
     /// Benchmark the restore of three running masters against a script with etcdutl
     BenchRestore(bench::RestoreOptions),
     /// Benchmark defrag against etcdctl defrag --cluster
-    BenchDefrag(bench::DefragOptions),
+    BenchDefrag(bench::CommonOptions),
+    /// Benchmark a verified save of three members against etcdctl
+    BenchSave(bench::CommonOptions),
+    /// Time commands on three masters, nearby and from far away
+    BenchCommands(bench::CommandsOptions),
     /// Benchmark growth by etcdha against etcdctl, and the pause of each membership change
     BenchMembers(bench::MembersOptions),
     /// Run a mock apiserver over TLS: serves its name, and the health given in a file
@@ -111,6 +115,8 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::BenchApply(options) => bench::run_apply(&options),
         Command::BenchRebuild(options) => bench::run_rebuild(&options),
         Command::BenchRestore(options) => bench::run_restore(&options),
+        Command::BenchSave(options) => bench::run_save(&options),
+        Command::BenchCommands(options) => bench::run_commands(&options),
         Command::BenchDefrag(options) => bench::run_defrag(&options),
         Command::BenchMembers(options) => bench::run_members(&options),
         Command::Apiserver(options) => front::serve(&options),

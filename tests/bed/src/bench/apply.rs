@@ -1,22 +1,22 @@
 //! `apply` against the commands that it replaces, until three masters and a worker are Ready. Each
 //! measurement has fresh hosts.
 
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
-use clap::Args;
+use anyhow::{Context, Result, ensure};
+use clap::{Args, ValueEnum};
 
-use super::PROFILE;
-use super::ratios::Ratios;
-use crate::bed::{Bed, BedConfig};
-use crate::host::HostConfig;
-use crate::kubernetes::{ETCD, KUBEADM_CONFIG, Kubectl, Kubernetes, kubeadm_init};
-use crate::operator::Operator;
-use crate::program::Program;
-use crate::{exec, wait};
+use super::hosts::{CommonOptions, Hosts, NODES};
+use super::ratios::Times;
+use crate::kubernetes::{
+    Api, ApiClients, ETCD, JoinCommand, KUBEADM_CONFIG, Kubectl, Kubernetes, kubeadm_init,
+};
+use crate::wait;
 
-const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
+const LIMIT: f64 = 0.5;
+
+/// The longest time without a write through the first master's apiserver, while the cluster grows.
+const PAUSE_LIMIT: Duration = Duration::from_secs(2);
 
 /// What gives a running cluster its endpoint without `apply`, as the operator types it.
 const ENDPOINT_BY_HAND: &str = r#"set -e
@@ -45,64 +45,83 @@ systemctl restart kubelet
 END
 "#;
 
-/// Command-line options of the benchmarks of `apply` and of a rebuild.
+/// Command-line options of this benchmark.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ApplyOptions {
-    /// The etcdha to measure
-    #[arg(long, value_name = "PATH")]
-    pub(super) etcdha: PathBuf,
-    /// How often each way is measured
-    #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=20))]
-    pub(super) rounds: u8,
+    #[command(flatten)]
+    common: CommonOptions,
+    /// Where the hosts start from
+    #[arg(long, value_delimiter = ',', default_value = "bare-hosts,one-master")]
+    from: Vec<Start>,
 }
 
-pub(super) struct Hosts {
-    operator: Operator,
-    pub(super) bed: Bed,
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Start {
+    BareHosts,
+    OneMaster,
 }
 
-/// Sets the scene up, does the work, and returns when the work began.
-type Way = fn(&Hosts) -> Result<Instant>;
+/// Does the work, and returns when it began. It gets the command that joins the first master, if there
+/// is one.
+type Way = fn(&Hosts, Option<&JoinCommand>) -> Result<Instant>;
 
 /// Measures both cases, and prints the medians.
 ///
 /// # Errors
 /// A way fails, or a limit is exceeded.
 pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
-    let cases: [(&str, [Way; 2], f64); 2] = [
-        ("bare hosts", [bare_by_kubeadm, bare_by_apply], 0.7),
-        ("one master", [growth_by_hand, growth_by_apply], 0.8),
-    ];
     let mut missed = Vec::new();
-    println!("FROM        BY HAND   APPLY     RATIO (RANGE)            TARGET");
-    for (name, ways, limit) in cases {
-        let mut times = [Vec::new(), Vec::new()];
-        for _ in 0..options.rounds {
-            for (way, times) in ways.iter().zip(&mut times) {
-                times.push(measure(options, *way)?);
+    for &start in &options.from {
+        let (name, ways): (_, [Way; 2]) = match start {
+            Start::BareHosts => (
+                "bare hosts",
+                [
+                    |hosts, _| bare_by_kubeadm(hosts),
+                    |hosts, _| bare_by_apply(hosts),
+                ],
+            ),
+            Start::OneMaster => (
+                "one master",
+                [growth_by_hand, |hosts, _| growth_by_apply(hosts)],
+            ),
+        };
+        let (mut times, mut pauses) = <([Times; 2], [Times; 2])>::default();
+        for _ in 0..options.common.rounds {
+            for (index, way) in ways.into_iter().enumerate() {
+                let (time, pause) = measure(&options.common, start, way)?;
+                println!("{name}, {}: {time:.1?}", ["by hand", "apply"][index]);
+                times[index].0.push(time);
+                pauses[index].0.extend(pause);
             }
-            let [peer, own] = times
-                .each_ref()
-                .map(|times| times.last().map_or(0.0, Duration::as_secs_f64));
-            println!("  a round  {peer:>5.1} s   {own:>5.1} s");
         }
-        let ratios = Ratios::of(times[1].iter().copied().zip(times[0].iter().copied()));
-        let [peer, own] = times.map(|mut times| {
-            times.sort_unstable();
-            times
-                .get(times.len() / 2)
-                .map_or(0.0, Duration::as_secs_f64)
-        });
-        println!("{name}  {peer:>5.1} s   {own:>5.1} s   {ratios}   {limit}x");
-        missed.extend((ratios.median() > limit).then_some(name));
+        let ([peer, own], [peer_pause, pause]) = (times, pauses);
+        let ratios = own.against(&peer);
+        println!("From {name}: by hand {peer}, apply {own}, {ratios}; target {LIMIT}x");
+        missed.extend((ratios.median() > LIMIT).then(|| format!("the time from {name}")));
+        if start == Start::OneMaster {
+            println!("Pause on m1: by hand {peer_pause}, apply {pause}; target {PAUSE_LIMIT:?}");
+            missed.extend((pause.median() > PAUSE_LIMIT).then(|| "the pause".to_owned()));
+        }
     }
-    ensure!(missed.is_empty(), "too slow from {}", missed.join(" and "));
+    ensure!(missed.is_empty(), "missed: {}", missed.join(", "));
     Ok(())
 }
 
-fn measure(options: &ApplyOptions, way: Way) -> Result<Duration> {
-    let hosts = Hosts::new(&options.etcdha)?;
-    let begin = way(&hosts)?;
+/// Returns the time, and the longest pause of a client of the first master if that was there before.
+fn measure(
+    options: &CommonOptions,
+    start: Start,
+    way: Way,
+) -> Result<(Duration, Option<Duration>)> {
+    let hosts = Hosts::new(options, &NODES)?;
+    let (mut join, mut client) = (None, None);
+    if start == Start::OneMaster {
+        let m1 = hosts.bed.host("m1");
+        join.insert(kubeadm_init(m1, "")?)
+            .worker(hosts.bed.host("w1"))?;
+        client = Some(ApiClients::start_like_kubectl(Api::new(m1, &[m1]))?);
+    }
+    let begin = way(&hosts, join.as_ref())?;
     wait::until("all to be ready", Duration::from_secs(240), || {
         for name in &NODES[..3] {
             Kubectl::admin(hosts.bed.host(name))?.is_ready()?;
@@ -113,49 +132,14 @@ fn measure(options: &ApplyOptions, way: Way) -> Result<Duration> {
         ensure!(rows.matches(" Ready ").count() == NODES.len(), "{rows}");
         Ok(())
     })?;
-    Ok(begin.elapsed())
+    Ok((begin.elapsed(), client.map(|it| it.longest_gap())))
 }
 
-impl Hosts {
-    pub(super) fn new(etcdha: &Path) -> Result<Self> {
-        Self::named(etcdha, &NODES)
-    }
-
-    pub(super) fn named(etcdha: &Path, names: &[&str]) -> Result<Self> {
-        let config = BedConfig::new(Program::current()).systemd_hosts(names);
-        let bed = Bed::new(config.host(HostConfig::workstation("op")))?;
-        Ok(Self {
-            operator: Operator::new(&bed, "op", etcdha)?,
-            bed,
-        })
-    }
-
-    pub(super) fn shell(&self, script: &str) -> Result<()> {
-        self.shell_output(script).map(drop)
-    }
-
-    pub(super) fn shell_output(&self, script: &str) -> Result<String> {
-        Ok(exec::run(self.operator.command("sh").args(["-c", script]))?.stdout)
-    }
-
-    /// Runs `apply`. With `ETCDHA_BENCH_PROFILE`, it also prints how long each step has taken.
-    fn apply(&self) -> Result<()> {
-        if std::env::var_os(PROFILE).is_none() {
-            return self.shell("etcdha apply --yes");
-        }
-        eprintln!(
-            "{}",
-            self.shell_output("etcdha apply --yes -v 2>&1 >/dev/null")?
-        );
-        Ok(())
-    }
-
-    fn discover(&self) -> Result<()> {
-        let [m2, m3] = ["m2", "m3"].map(|name| self.bed.host(name).address());
-        self.shell(&format!(
-            "etcdha discover m1 --member m2={m2} --member m3={m3}"
-        ))
-    }
+fn discover(hosts: &Hosts) -> Result<()> {
+    let [m2, m3] = ["m2", "m3"].map(|name| hosts.bed.host(name).address());
+    hosts.shell(&format!(
+        "etcdha discover m1 --member m2={m2} --member m3={m3}"
+    ))
 }
 
 fn bare_by_kubeadm(hosts: &Hosts) -> Result<Instant> {
@@ -194,16 +178,15 @@ pub(super) fn bare_by_apply(hosts: &Hosts) -> Result<Instant> {
     );
     hosts.operator.write("etcdha.yaml", &file)?;
     let begin = Instant::now();
-    hosts.apply()?;
+    hosts.etcdha("apply --yes")?;
     Ok(begin)
 }
 
-fn growth_by_hand(hosts: &Hosts) -> Result<Instant> {
-    let [m1, m2, m3, w1] = NODES.map(|name| hosts.bed.host(name));
-    let join = kubeadm_init(m1, "")?;
-    join.worker(w1)?;
+fn growth_by_hand(hosts: &Hosts, join: Option<&JoinCommand>) -> Result<Instant> {
+    let [m2, m3] = ["m2", "m3"].map(|name| hosts.bed.host(name));
+    let join = join.context("there is no master")?;
     let begin = Instant::now();
-    hosts.discover()?;
+    discover(hosts)?;
     hosts.shell(ENDPOINT_BY_HAND)?;
     join.master(m2)?;
     join.master(m3)?;
@@ -214,9 +197,8 @@ fn growth_by_hand(hosts: &Hosts) -> Result<Instant> {
 }
 
 fn growth_by_apply(hosts: &Hosts) -> Result<Instant> {
-    kubeadm_init(hosts.bed.host("m1"), "")?.worker(hosts.bed.host("w1"))?;
     let begin = Instant::now();
-    hosts.discover()?;
-    hosts.apply()?;
+    discover(hosts)?;
+    hosts.etcdha("apply --yes")?;
     Ok(begin)
 }

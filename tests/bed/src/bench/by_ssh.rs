@@ -3,14 +3,15 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use clap::Args;
 
-use super::latency::relay;
+use super::hosts::CommonOptions;
+use super::link::{Link, LinkOptions};
 use crate::bed::{Bed, BedConfig};
 use crate::debs::{Binaries, EtcdRelease};
 use crate::etcd::wait_healthy;
@@ -35,17 +36,6 @@ const HOSTS: usize = 20;
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Command-line options of the benchmark.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct SshOptions {
-    /// The etcdha to measure
-    #[arg(long, value_name = "PATH")]
-    etcdha: PathBuf,
-    /// How often each variant is measured
-    #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=20))]
-    pub(super) rounds: u8,
-}
 
 /// How a cluster file accesses its hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +72,7 @@ pub(super) struct Fixture {
 ///
 /// # Errors
 /// A command fails, or a limit is exceeded.
-pub(crate) fn run(options: &SshOptions) -> Result<()> {
+pub(crate) fn run(options: &CommonOptions) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     let fixture = runtime.block_on(Fixture::new::<HOSTS>(options, FILES))?;
     let grow = ["member", "add", "m2", "m3"];
@@ -107,7 +97,7 @@ pub(crate) fn run(options: &SshOptions) -> Result<()> {
     issue.extend(names.iter().map(String::as_str));
     fixture.time_command(Access::Mounts, HOSTS, &issue)?;
     fixture.time_command(Access::Ssh, HOSTS, &["certs", "check"])?;
-    check_growth(plans.map(median), growths.map(median)).and(many_hosts(&fixture, options.rounds))
+    check_growth(plans.map(median), growths.map(median)).and(many_hosts(&fixture, options))
 }
 
 fn row(what: &str, [first, second]: [Duration; 2]) -> f64 {
@@ -141,7 +131,8 @@ fn check_growth(plan: [Duration; 2], growth: [Duration; 2]) -> Result<()> {
 
 /// All hosts share this machine's CPUs. Without network latency, only CPU contention is measured,
 /// as the plain ssh baseline shows.
-fn many_hosts(fixture: &Fixture, rounds: u8) -> Result<()> {
+fn many_hosts(fixture: &Fixture, options: &CommonOptions) -> Result<()> {
+    let rounds = options.rounds;
     let compare = |what: &str, measure: &dyn Fn(usize) -> Result<Duration>| -> Result<f64> {
         let mut times = [Vec::new(), Vec::new()];
         for _ in 0..rounds {
@@ -156,9 +147,9 @@ fn many_hosts(fixture: &Fixture, rounds: u8) -> Result<()> {
         fixture.time_logins(hosts)
     })?;
     compare("certs check, no delay", &check)?;
-    fixture.add_latency(ROUND_TRIP)?;
+    let round_trip = fixture.use_link(options.link, ROUND_TRIP)?;
     let ratio = compare(
-        &format!("certs check, round trip of {ROUND_TRIP:?}"),
+        &format!("certs check, round trip of {round_trip:?}"),
         &check,
     )?;
     ensure!(
@@ -176,7 +167,7 @@ pub(super) fn median(mut times: Vec<Duration>) -> Duration {
 impl Fixture {
     /// Starts `N` hosts with one member, and writes a cluster file for each number of hosts in `files`.
     pub(super) async fn new<const N: usize>(
-        options: &SshOptions,
+        options: &CommonOptions,
         files: [usize; 3],
     ) -> Result<Self> {
         let etcdha = options.etcdha.canonicalize();
@@ -244,16 +235,21 @@ impl Fixture {
         Ok(begin.elapsed())
     }
 
-    /// Adds a latency of [`ROUND_TRIP`] to every host.
-    pub(super) fn add_latency(&self, round_trip: Duration) -> Result<()> {
+    /// Sends ssh through a link. Returns its round trip, which is `usual` unless the options have one.
+    pub(super) fn use_link(&self, mut options: LinkOptions, usual: Duration) -> Result<Duration> {
+        if options.delay == 0 {
+            options.delay = usual.as_millis().try_into()?;
+        }
+        let link = Link::new(options);
         let file = self.dir.join("home/config");
         let mut config = fs::read_to_string(&file)?;
         for host in self.bed.hosts() {
-            let port = relay((host.address(), 22).into(), round_trip)?;
+            let port = link.relay(Ipv4Addr::LOCALHOST.into(), (host.address(), 22).into())?;
             let direct = format!("HostName {}\n", host.address());
             config = config.replace(&direct, &format!("HostName 127.0.0.1\n Port {port}\n"));
         }
-        fs::write(file, config).context("write ssh's configuration")
+        fs::write(file, config).context("write ssh's configuration")?;
+        Ok(Duration::from_millis(options.delay.into()))
     }
 
     /// Shrinks the cluster back to one member. The next growth numbers its manifests by the backups

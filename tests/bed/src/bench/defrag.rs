@@ -1,14 +1,13 @@
 //! `defrag` against `etcdctl defrag --cluster`, as a worker that writes through its front end sees
 //! it.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use clap::Args;
 use etcd_client::{Client, DeleteOptions, Txn, TxnOp};
 
-use super::apply::{Hosts, bare_by_apply};
+use super::apply::bare_by_apply;
+use super::hosts::{CommonOptions, Hosts, NODES};
 use crate::debs::Binaries;
 use crate::etcd::{ClientTls, connect};
 use crate::kubernetes::{Api, ApiClients, ETCD, Kubectl};
@@ -18,20 +17,12 @@ const LIMIT: f64 = 0.25;
 const DEADLINE: Duration = Duration::from_secs(300);
 const PKI: &str = "/etc/kubernetes/pki/etcd";
 
-/// Command-line options of the benchmark of `defrag`.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct DefragOptions {
-    /// The etcdha to measure
-    #[arg(long, value_name = "PATH")]
-    etcdha: PathBuf,
-}
-
 /// Measures both tools on one cluster.
 ///
 /// # Errors
 /// One of them fails, or the limit is exceeded.
-pub(crate) fn run(options: &DefragOptions) -> Result<()> {
-    let hosts = Hosts::new(&options.etcdha)?;
+pub(crate) fn run(options: &CommonOptions) -> Result<()> {
+    let hosts = Hosts::new(options, &NODES)?;
     bare_by_apply(&hosts)?;
     tokio::runtime::Runtime::new()?.block_on(compare(&hosts))
 }

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::by_ssh::{Access, Fixture, SshOptions, median};
+use super::by_ssh::{Access, Fixture};
+use super::hosts::CommonOptions;
+use super::ratios::Times;
 
 const MOST_HOSTS: usize = 100;
 const SIZES: [usize; 3] = [5, 10, MOST_HOSTS];
@@ -35,15 +37,15 @@ struct Cost {
 ///
 /// # Errors
 /// `doctor` fails, or a limit is exceeded.
-pub(crate) fn run(options: &SshOptions) -> Result<()> {
+pub(crate) fn run(options: &CommonOptions) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     let fixture = runtime.block_on(Fixture::new::<MOST_HOSTS>(options, SIZES))?;
     let [small, medium, large] = SIZES.map(|hosts| measure(&fixture, hosts, options.rounds));
     let (small, medium, large) = (small?, medium?, large?);
-    fixture.add_latency(DELAY)?;
-    println!("with a round trip of {DELAY:?}:");
+    let delay = fixture.use_link(options.link, DELAY)?;
+    println!("with a round trip of {delay:?}:");
     let far = measure(&fixture, SIZES[0], options.rounds)?;
-    let round_trips = far.time.saturating_sub(small.time).div_duration_f64(DELAY);
+    let round_trips = far.time.saturating_sub(small.time).div_duration_f64(delay);
     println!("That makes {round_trips:.0} round trips in turn.");
     ensure!(
         small.time <= TIME_LIMIT,
@@ -80,17 +82,13 @@ fn measure(fixture: &Fixture, hosts: usize, rounds: u8) -> Result<Cost> {
     examine(fixture, hosts)?;
     let costs = (0..rounds).map(|_| examine(fixture, hosts));
     let costs = costs.collect::<Result<Vec<_>>>()?;
-    let time = median(costs.iter().map(|cost| cost.time).collect());
+    let times = Times(costs.iter().map(|cost| cost.time).collect());
     let kibibytes = costs.iter().map(|cost| cost.kibibytes).max().unwrap_or(0);
-    let seconds = || costs.iter().map(|cost| cost.time.as_secs_f64());
-    println!(
-        "{hosts:>3} hosts  {:>5.2} s ({:.2} to {:.2})  {:>4} MiB",
-        time.as_secs_f64(),
-        seconds().fold(f64::INFINITY, f64::min),
-        seconds().fold(0.0, f64::max),
-        kibibytes / 1024
-    );
-    Ok(Cost { time, kibibytes })
+    println!("{hosts:>3} hosts  {times}  {:>4} MiB", kibibytes / 1024);
+    Ok(Cost {
+        time: times.median(),
+        kibibytes,
+    })
 }
 
 fn examine(fixture: &Fixture, hosts: usize) -> Result<Cost> {

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use super::hosts::Hosts;
 use super::options::{Options, Source};
-use crate::bed::{Bed, BedConfig};
+use crate::bed::Bed;
 use crate::etcd::{ClientTls, connect, load, load_singly};
 use crate::exec;
-use crate::host::{Host, HostConfig};
+use crate::host::Host;
 use crate::kubernetes::{JoinCommand, Kubectl, kubeadm_init};
 use crate::operator::Operator;
-use crate::program::Program;
 use crate::wait;
 use crate::writer::{Writer, WriterConfig};
 
@@ -44,13 +44,8 @@ impl Fixture {
     /// Sets up the master and loads the data. `joining` names the hosts that will join.
     pub(super) async fn new(options: &Options, joining: &[String]) -> Result<Fixture> {
         let names: Vec<_> = joining.iter().map(String::as_str).collect();
-        let hosts = BedConfig::new(Program::current()).systemd_hosts(&["m1"]);
-        let bed = Bed::new(
-            hosts
-                .systemd_hosts(&names)
-                .host(HostConfig::workstation("op")),
-        )?;
-        let operator = Operator::new(&bed, "op", &options.etcdha)?;
+        let Hosts { operator, bed, .. } =
+            Hosts::new(&options.common, &[&["m1"], &names[..]].concat())?;
         // A kubelet that has not joined restarts every 10 s, which would disturb the measurement.
         for name in names {
             bed.host(name).kill_all();

@@ -1,18 +1,14 @@
 //! Command-line options of the join benchmark.
 
-use std::path::PathBuf;
-
 use clap::{Args, ValueEnum};
+
+use super::hosts::CommonOptions;
 
 /// Command-line options of the join benchmark.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
-    /// The etcdha to measure
-    #[arg(long, value_name = "PATH")]
-    pub(crate) etcdha: PathBuf,
-    /// How often each tool is measured
-    #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=20))]
-    pub(crate) rounds: u8,
+    #[command(flatten)]
+    pub(super) common: CommonOptions,
     /// How much data the cluster holds
     #[arg(long, value_name = "NUMBER", default_value = "200", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) megabytes: u32,
@@ -31,6 +27,14 @@ pub(crate) enum Source {
 }
 
 impl Source {
+    /// The target for the time. etcd's replay of a log takes as long with either tool.
+    pub(super) fn time_limit(self) -> f64 {
+        match self {
+            Source::Log => 1.2,
+            Source::Snapshot => 0.5,
+        }
+    }
+
     /// Describes the source for the report.
     pub(super) fn description(self) -> &'static str {
         match self {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use super::apply::{ApplyOptions, Hosts};
+use super::hosts::{CommonOptions, Hosts};
 use crate::kubernetes::{Kubectl, kubeadm_init};
 use crate::wait;
 
@@ -35,7 +35,7 @@ const BY_RESTORE: &str = "etcdha restore backups/ --identity backup.key --yes";
 ///
 /// # Errors
 /// A way fails, or `restore` is the slower one.
-pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
+pub(crate) fn run(options: &CommonOptions) -> Result<()> {
     let mut times = [Vec::new(), Vec::new()];
     println!("WAY       COMMANDS  UNTIL A POD RUNS");
     for _ in 0..options.rounds {
@@ -59,8 +59,8 @@ pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
 }
 
 /// Returns the time until the script has ended, and until the cluster works.
-fn measure(options: &ApplyOptions, script: &str) -> Result<[Duration; 2]> {
-    let hosts = Hosts::named(&options.etcdha, &["m1", "w1"])?;
+fn measure(options: &CommonOptions, script: &str) -> Result<[Duration; 2]> {
+    let hosts = Hosts::new(options, &["m1", "w1"])?;
     let (m1, w1) = (hosts.bed.host("m1"), hosts.bed.host("w1"));
     kubeadm_init(m1, "")?.worker(w1)?;
     run_pod(&hosts, "before")?;

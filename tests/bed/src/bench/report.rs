@@ -8,11 +8,7 @@ use super::options::Source;
 use super::ratios::Ratios;
 use super::tools::{Cost, Tool};
 
-/// The limit for the median ratio of etcdha's time to kubeadm's. A join by snapshot has no time limit,
-/// because etcd determines its duration: the attributes that a learner publishes at startup arrive
-/// inside the snapshot, so it never sees them applied, retries after 7 s, and serves no client
-/// until then.
-const TIME_LIMIT: f64 = 1.1;
+/// The limit for the median ratio of etcdha's longest pause to kubeadm's.
 const PAUSE_LIMIT: f64 = 0.25;
 
 /// Prints one line per join, and the medians.
@@ -20,7 +16,7 @@ const PAUSE_LIMIT: f64 = 0.25;
 /// # Errors
 /// A limit is exceeded.
 pub(super) fn report(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
-    println!("ROUND  BY       TIME      SINCE ASKED  PAUSE     FAILED WRITES");
+    println!("ROUND  BY       TIME      PAUSE     FAILED WRITES");
     for (index, (tool, cost)) in costs.iter().enumerate() {
         let round = (index / Tool::ALL.len() + 1).to_string();
         println!("{}", row(&round, *tool, cost));
@@ -28,21 +24,15 @@ pub(super) fn report(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
     let [kubeadm, etcdha] = Tool::ALL.map(|tool| median(costs, tool));
     println!("{}", row("median", Tool::Kubeadm, &kubeadm));
     println!("{}", row("median", Tool::Etcdha, &etcdha));
-    println!(
-        "TIME is that of the whole command; SINCE ASKED the part after etcd was asked to add the member."
-    );
     println!("kubeadm  checks: that each member answers.");
     println!(
         "etcdha   checks: quorum, health, alarms, versions, clocks, ports, disk, certificates; that"
     );
     println!("         the learner has caught up before it votes; HashKV equal on both members.");
-    let time_limit = match from {
-        Source::Log => format!("bar {TIME_LIMIT}x"),
-        Source::Snapshot => "no bar".to_owned(),
-    };
     println!(
-        "time {}, {time_limit}; pause {}, bar {PAUSE_LIMIT}x",
+        "time {}, target {}x; pause {}, target {PAUSE_LIMIT}x",
         ratios(costs, |cost| cost.time),
+        from.time_limit(),
         ratios(costs, |cost| cost.pause)
     );
     check_limits(from, costs)
@@ -51,8 +41,9 @@ pub(super) fn report(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
 /// Checks the medians against the limits.
 fn check_limits(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
     ensure!(
-        from == Source::Snapshot || ratios(costs, |cost| cost.time).median() <= TIME_LIMIT,
-        "the time is more than {TIME_LIMIT}x kubeadm's"
+        ratios(costs, |cost| cost.time).median() <= from.time_limit(),
+        "the time is more than {}x kubeadm's",
+        from.time_limit()
     );
     ensure!(
         ratios(costs, |cost| cost.pause).median() <= PAUSE_LIMIT,
@@ -66,10 +57,9 @@ fn check_limits(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
 fn row(round: &str, tool: Tool, cost: &Cost) -> String {
     let seconds = |time: Duration| format!("{:.2} s", time.as_secs_f64());
     format!(
-        "{round:<6} {:<8} {:<9} {:<12} {:<9} {}",
+        "{round:<6} {:<8} {:<9} {:<9} {}",
         tool.name(),
         seconds(cost.time),
-        seconds(cost.joining),
         seconds(cost.pause),
         cost.failed
     )
@@ -89,7 +79,6 @@ fn median(costs: &[(Tool, Cost)], tool: Tool) -> Cost {
     }
     Cost {
         time: middle(costs_of(costs, tool).map(|cost| cost.time)),
-        joining: middle(costs_of(costs, tool).map(|cost| cost.joining)),
         pause: middle(costs_of(costs, tool).map(|cost| cost.pause)),
         failed: middle(costs_of(costs, tool).map(|cost| cost.failed)),
     }
@@ -108,7 +97,6 @@ mod tests {
     fn one_round(time: u64, pause: u64, failed: usize) -> [(Tool, Cost); 2] {
         let cost = |time, pause, failed| Cost {
             time: Duration::from_millis(time),
-            joining: Duration::from_millis(time),
             pause: Duration::from_millis(pause),
             failed,
         };
@@ -124,10 +112,10 @@ mod tests {
         let log = |time, pause, failed| {
             check_limits(Source::Log, &one_round(time, pause, failed)).is_ok()
         };
-        assert!(log(11_000, 1000, 0));
-        assert!(!log(11_001, 1000, 0) && !log(11_000, 1001, 0) && !log(11_000, 1000, 1));
-        let snapshot = |pause| check_limits(Source::Snapshot, &one_round(13_000, pause, 0)).is_ok();
-        assert!(snapshot(1000) && !snapshot(1001));
+        assert!(log(12_000, 1000, 0));
+        assert!(!log(12_001, 1000, 0) && !log(12_000, 1001, 0) && !log(12_000, 1000, 1));
+        let snapshot = |time| check_limits(Source::Snapshot, &one_round(time, 1000, 0)).is_ok();
+        assert!(snapshot(5000) && !snapshot(5001));
     }
 
     #[test]

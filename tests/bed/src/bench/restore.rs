@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use super::apply::{ApplyOptions, Hosts, bare_by_apply};
+use super::apply::bare_by_apply;
+use super::hosts::{CommonOptions, Hosts, NODES};
+use super::ratios::Times;
 use crate::debs::Binaries;
 use crate::etcd::{ClientTls, load};
 use crate::host::Host;
@@ -15,7 +17,7 @@ use crate::wait;
 
 const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
 const TIMEOUT: Duration = Duration::from_secs(600);
-const LIMIT: f64 = 0.7;
+const LIMIT: f64 = 0.3;
 const MEMORY_LIMIT_MIB: u64 = 256;
 const VALUE_BYTES: usize = 10_000;
 
@@ -49,7 +51,7 @@ wait $! || { cat restore.log >&2; exit 1; }
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RestoreOptions {
     #[command(flatten)]
-    common: ApplyOptions,
+    common: CommonOptions,
     /// The sizes of the database, in ascending order
     #[arg(
         long,
@@ -66,7 +68,7 @@ pub(crate) struct RestoreOptions {
 /// # Errors
 /// A way fails, or a limit is exceeded.
 pub(crate) fn run(options: &RestoreOptions) -> Result<()> {
-    let hosts = Hosts::new(&options.common.etcdha)?;
+    let hosts = Hosts::new(&options.common, &NODES)?;
     bare_by_apply(&hosts)?;
     let masters = MASTERS.map(|name| hosts.bed.host(name));
     install_script(&masters)?;
@@ -75,26 +77,24 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<()> {
     for &size in &options.sizes {
         fill(masters[0], size, size.saturating_sub(loaded))?;
         loaded = size;
-        let mut gaps = [Vec::new(), Vec::new()];
+        let mut gaps = <[Times; 2]>::default();
         for _ in 0..options.common.rounds {
             let ways = [("by hand", BY_HAND), ("restore", BY_RESTORE)];
             for ((name, script), gaps) in ways.into_iter().zip(&mut gaps) {
-                let [gap, commands] = measure(&hosts, &masters, script)?.map(|it| it.as_secs_f64());
-                println!("{size:>4} MB  {name}  {gap:>12.1} s  {commands:>6.1} s");
-                gaps.push(gap);
+                let [gap, commands] = measure(&hosts, &masters, script)?;
+                println!("{size:>4} MB  {name}  {gap:>14.1?}  {commands:>8.1?}");
+                gaps.0.push(gap);
             }
         }
-        let [peer, own] = gaps.map(|mut gaps| {
-            gaps.sort_by(f64::total_cmp);
-            gaps.get(gaps.len() / 2).copied().unwrap_or_default()
-        });
-        let memory = peak_memory_mib(&hosts)?;
+        let ([peer, own], memory) = (gaps, peak_memory_mib(&hosts)?);
+        let ratios = own.against(&peer);
         println!(
-            "medians: {peer:.1} s by hand, {own:.1} s with restore, {:.2}x; limit {LIMIT}x; {memory} MiB of memory",
-            own / peer
+            "By hand {peer}, restore {own}, {ratios}; target {LIMIT}x; {memory} MiB of memory"
         );
         println!("{}", hosts.shell_output("grep ': done in' restore.log")?);
-        missed.extend((own > peer * LIMIT || memory > MEMORY_LIMIT_MIB).then(|| size.to_string()));
+        missed.extend(
+            (ratios.median() > LIMIT || memory > MEMORY_LIMIT_MIB).then(|| size.to_string()),
+        );
     }
     ensure!(
         missed.is_empty(),
@@ -130,14 +130,19 @@ mv /root/etcd.yaml /root/kube-apiserver.yaml /etc/kubernetes/manifests
     Ok(())
 }
 
-/// Adds keys beside those of Kubernetes, so that the apiservers do not have to read them.
-fn fill(master: &Host, size: usize, megabytes: usize) -> Result<()> {
+/// Returns the files with which a master's apiserver reaches etcd.
+pub(super) fn client_tls(master: &Host) -> ClientTls {
     let file = |name| master.path(format!("/etc/kubernetes/pki/{name}"));
-    let tls = ClientTls {
+    ClientTls {
         ca: file("etcd/ca.crt"),
         cert: file("apiserver-etcd-client.crt"),
         key: file("apiserver-etcd-client.key"),
-    };
+    }
+}
+
+/// Adds keys beside those of Kubernetes, so that the apiservers do not have to read them.
+fn fill(master: &Host, size: usize, megabytes: usize) -> Result<()> {
+    let tls = client_tls(master);
     let (endpoint, prefix) = (
         format!("https://{}:2379", master.address()),
         format!("/bench/{size}/"),

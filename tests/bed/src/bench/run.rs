@@ -28,7 +28,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 async fn rounds(options: &Options) -> Result<()> {
-    let turns: Vec<(Tool, String)> = (1..=options.rounds)
+    let turns: Vec<(Tool, String)> = (1..=options.common.rounds)
         .flat_map(|round| Tool::ALL.map(|tool| (tool, format!("{}-{round}", tool.name()))))
         .collect();
     let names: Vec<String> = turns.iter().map(|(_, name)| name.clone()).collect();
@@ -46,7 +46,7 @@ async fn rounds(options: &Options) -> Result<()> {
         "One master's etcd joins another's {}: {} MB of data, 80 writes a second, {} rounds",
         options.from.description(),
         options.megabytes,
-        options.rounds
+        options.common.rounds
     );
     report(options.from, &costs)
 }

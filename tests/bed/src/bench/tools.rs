@@ -6,10 +6,10 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use tokio::io::{AsyncBufReadExt, BufReader};
+use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
+use super::PROFILE;
 use super::fixture::{Fixture, TIMEOUT};
 use crate::kubernetes::{ETCD, Kubeadm};
 use crate::verify;
@@ -29,8 +29,6 @@ pub(super) enum Tool {
 pub(super) struct Cost {
     /// Run time of the whole command.
     pub(super) time: Duration,
-    /// The part of it after the cluster was asked to add the member.
-    pub(super) joining: Duration,
     /// The longest time between two writes.
     pub(super) pause: Duration,
     /// Writes that were not acknowledged.
@@ -57,7 +55,7 @@ impl Tool {
         };
         let before = fixture.writer.report().failed.len();
         fixture.writer.reset_gaps();
-        let (time, joining) = timed(command, self.marker()).await?;
+        let time = timed(command).await?;
         fixture.writer.wait_for(MORE_WRITES, TIMEOUT).await?;
         let report = fixture.writer.report();
         let last = report.acked.last().context("there was no write")?;
@@ -65,18 +63,9 @@ impl Tool {
         verify::same_hash(&endpoints, Some(&fixture.tls), last.revision).await?;
         Ok(Cost {
             time,
-            joining,
             pause: report.longest_gap,
             failed: report.failed.len() - before,
         })
-    }
-
-    /// What the tool prints just before or just after it asks the cluster to add the member.
-    fn marker(self) -> &'static str {
-        match self {
-            Tool::Kubeadm => "Announced new etcd member",
-            Tool::Etcdha => "add learner",
-        }
     }
 }
 
@@ -93,50 +82,24 @@ fn kubeadm(fixture: &Fixture, name: &str) -> Result<Command> {
 
 fn etcdha(fixture: &Fixture, name: &str) -> Command {
     let args = ["member", "add", name, "--yes", "--allow-two"];
-    Command::from(fixture.operator.etcdha(&args))
+    let mut command = fixture.operator.etcdha(&args);
+    command.args(std::env::var_os(PROFILE).map(|_| "--verbose"));
+    Command::from(command)
 }
 
-/// Runs a program that must succeed. Returns its total time, and the time since it first printed
-/// `marker`.
-async fn timed(mut command: Command, marker: &str) -> Result<(Duration, Duration)> {
+/// Runs a program that must succeed, and returns its time.
+async fn timed(mut command: Command) -> Result<Duration> {
     let start = Instant::now();
-    let mut child = command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .context("start the program")?;
-    let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
-        bail!("the program has no output");
-    };
-    let (mut out, mut err) = (
-        BufReader::new(stdout).lines(),
-        BufReader::new(stderr).lines(),
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
+    let output = output.await.context("run the program")?;
+    let (time, errors) = (start.elapsed(), String::from_utf8_lossy(&output.stderr));
+    ensure!(
+        output.status.success(),
+        "it ended with {}:\n{errors}",
+        output.status
     );
-    let (mut output, mut begun) = (String::new(), None);
-    let (mut out_open, mut err_open) = (true, true);
-    while out_open || err_open {
-        let line = tokio::select! {
-            line = out.next_line(), if out_open => { out_open = matches!(line, Ok(Some(_))); line }
-            line = err.next_line(), if err_open => { err_open = matches!(line, Ok(Some(_))); line }
-        };
-        let Some(line) = line.context("read the program's output")? else {
-            continue;
-        };
-        // The printed plan names the steps too, before any of them starts.
-        if line.contains(marker) && (line.ends_with('…') || line.starts_with('[')) {
-            begun.get_or_insert_with(Instant::now);
-        }
-        if std::env::var_os(super::PROFILE).is_some() {
-            eprintln!("{:6.3} {line}", start.elapsed().as_secs_f64());
-        }
-        output += &line;
-        output.push('\n');
+    if std::env::var_os(PROFILE).is_some() {
+        eprintln!("{errors}");
     }
-    let status = child.wait().await.context("wait for the program")?;
-    let time = start.elapsed();
-    ensure!(status.success(), "it ended with {status}:\n{output}");
-    let begun = begun.with_context(|| format!("it never printed {marker:?}:\n{output}"))?;
-    Ok((time, begun.elapsed()))
+    Ok(time)
 }
