@@ -1,9 +1,9 @@
 //! Lets all masters of a new cluster start together.
 //!
 //! Each gets the shared keys and a log of etcd that has all of them as members, and runs `kubeadm init`.
-//! That spares the waits of etcd and kubeadm for one master after the other. The result is the same as
-//! after a join, as long as nothing is particular to the first master. Otherwise that starts alone, and
-//! the others join it and take its settings over.
+//! That spares the waits of etcd and kubeadm for one master after the other. All of them end up like
+//! the first master, which gets no front end if it resolves the endpoint to itself. If a setting or a file
+//! is particular to the first master, that starts alone, and the others join it and take those over.
 //!
 //! The members can't be changed before they run. So the marker on the first master names them, and a
 //! run that continues keeps to that list.
