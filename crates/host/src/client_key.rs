@@ -3,10 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::{CertifiedKey, SigningKey};
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use zeroize::Zeroizing;
 
 use super::files::{self, FileError};
@@ -97,11 +98,6 @@ impl ClientIdentity {
     /// # Errors
     /// [`IdentityError`], also if the key belongs to another certificate.
     pub fn from_pem(certificate: &[u8], key: &KeyFile) -> Result<Self, IdentityError> {
-        let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
-        let chain = chain.map_err(IdentityError::Certificate)?;
-        if chain.is_empty() {
-            return Err(IdentityError::Certificate(pem::Error::NoItemsFound));
-        }
         let key: Arc<dyn SigningKey> = match RemoteSigningKey::of(key) {
             Some(remote_key) => Arc::new(remote_key),
             None => {
@@ -112,6 +108,15 @@ impl ClientIdentity {
                     .map_err(IdentityError::Pair)?
             }
         };
+        Self::new(certificate, key)
+    }
+
+    pub(crate) fn new(certificate: &[u8], key: Arc<dyn SigningKey>) -> Result<Self, IdentityError> {
+        let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
+        let chain = chain.map_err(IdentityError::Certificate)?;
+        if chain.is_empty() {
+            return Err(IdentityError::Certificate(pem::Error::NoItemsFound));
+        }
         let pair = CertifiedKey::new(chain, key);
         match pair.keys_match() {
             Ok(()) | Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => {
@@ -119,5 +124,10 @@ impl ClientIdentity {
             }
             Err(error) => Err(IdentityError::Pair(error)),
         }
+    }
+
+    /// Has a client present it.
+    pub(crate) fn add_to(self, config: &mut ClientConfig) {
+        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(self.0));
     }
 }

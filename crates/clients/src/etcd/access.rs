@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use etcdha_host::Hosts;
 use etcdha_host::client_key::KeyFile;
-use etcdha_host::http;
+use etcdha_host::dial::TlsClient;
 use etcdha_host::http::request::HttpTls;
 use etcdha_model::ClientUrl;
-use rustls::ClientConfig;
 use zeroize::Zeroizing;
 
 /// Everything needed to talk to a cluster.
@@ -59,9 +58,9 @@ impl fmt::Debug for TlsMaterial {
 }
 
 impl TlsMaterial {
-    /// Builds the TLS configuration for connecting to any member.
-    pub(super) fn config(&self) -> Result<ClientConfig, String> {
-        http::request::grpc_config(&self.into())
+    /// Returns the TLS client for any member. gRPC servers require ALPN.
+    pub(super) fn client(&self) -> Result<TlsClient, String> {
+        TlsClient::new(&self.into(), &[b"h2"])
     }
 }
 

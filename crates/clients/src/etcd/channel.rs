@@ -5,16 +5,14 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use etcdha_host::ConnectionKey;
-use etcdha_host::dial::{Reading, Stream, dial_compressed, dial_tls, dial_with};
+use etcdha_host::dial::{Reading, Stream, TlsClient, dial_with};
 use etcdha_model::etcd::{ClusterError, NO_CLIENT_CERTIFICATE, Rejection, TLS_ALERT};
 use etcdha_model::{ClientUrl, EtcdUrl, Scheme};
 use hyper_util::rt::TokioIo;
-use rustls::ClientConfig;
 use tokio::io::AsyncReadExt;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -75,7 +73,7 @@ async fn open_channel(
     let tls = match (url.scheme, &access.tls) {
         (Scheme::Http, _) => None,
         (Scheme::Https, None) => return Err(fail("no CA to verify it with".to_owned())),
-        (Scheme::Https, Some(tls)) => Some(Arc::new(tls.config().map_err(fail)?)),
+        (Scheme::Https, Some(tls)) => Some(tls.client().map_err(fail)?),
     };
     let window = match reading {
         Reading::Compressed => BULK_WINDOW_BYTES,
@@ -121,10 +119,16 @@ pub(super) async fn tls_alert(endpoint: &ClientUrl, access: &ClusterAccess) -> O
         return None;
     }
     let tls = access.tls.as_ref()?;
-    let config = Arc::new(tls.config().ok()?);
+    let client = tls.client().ok()?;
     let reading = async {
-        let mut stream = dial_tls(&access.hosts, &url.host, url.port, config).await?;
-        stream.read_u8().await
+        let stream = dial_with(
+            &access.hosts,
+            &url.host,
+            url.port,
+            Some(&client),
+            Reading::AtOnce,
+        );
+        stream.await?.read_u8().await
     };
     let read = tokio::time::timeout(ALERT_TIMEOUT.min(access.timeout), reading).await;
     let message = innermost(&read.ok()?.err()?);
@@ -152,17 +156,10 @@ fn library_endpoint(url: &EtcdUrl) -> Result<Endpoint, String> {
 async fn open(
     access: ClusterAccess,
     url: EtcdUrl,
-    config: Option<Arc<ClientConfig>>,
+    tls: Option<TlsClient>,
     reading: Reading,
 ) -> io::Result<TokioIo<Stream>> {
-    let (hosts, host) = (&access.hosts, &url.host);
-    let tls = access.tls.as_ref().filter(|_| config.is_some());
-    if let Reading::Compressed = reading
-        && let Some(stream) = dial_compressed(hosts, host, url.port, tls.map(Into::into)).await
-    {
-        return Ok(TokioIo::new(stream));
-    }
-    let stream = dial_with(hosts, host, url.port, config, reading).await;
+    let stream = dial_with(&access.hosts, &url.host, url.port, tls.as_ref(), reading).await;
     stream.map(TokioIo::new)
 }
 

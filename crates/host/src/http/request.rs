@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 
 use super::connection::{Connection, root_cause};
 use crate::client_key::{ClientIdentity, KeyFile};
-use crate::dial::{dial, dial_tls};
+use crate::dial::{Reading, TlsClient, dial_with};
 use crate::tls_probe::insecure_config;
 use crate::{ConnectionKey, Hosts};
 
@@ -187,7 +187,8 @@ pub async fn send(
     // A write must not be repeated after a kept connection has turned out to be closed.
     let key = (request.method == Method::GET && hosts.keeps_connections())
         .then(|| ConnectionKey::new(url, tls));
-    let tls = tls.map_or_else(|| Err("no CA to verify it with".to_owned()), config);
+    let tls = tls.ok_or_else(|| "no CA to verify it with".to_owned());
+    let tls = tls.and_then(|tls| TlsClient::new(tls, &[]));
     send_with(hosts, url, request, tls, key, time_limit).await
 }
 
@@ -219,9 +220,9 @@ pub async fn send_unverified(
 ) -> Result<HttpResponse, HttpError> {
     let mut tls = insecure_config().map_err(|error| error.to_string());
     if let (Ok(config), Some(identity)) = (&mut tls, identity) {
-        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity.0));
+        identity.add_to(config);
     }
-    send_with(hosts, url, request, tls, None, time_limit).await
+    send_with(hosts, url, request, tls.map(Into::into), None, time_limit).await
 }
 
 /// Sends a request. An error in `tls` counts only if the URL needs TLS. With a `key`, the
@@ -230,7 +231,7 @@ async fn send_with(
     hosts: &Hosts,
     url: &EtcdUrl,
     request: &HttpRequest<'_>,
-    tls: Result<ClientConfig, String>,
+    tls: Result<TlsClient, String>,
     key: Option<ConnectionKey>,
     time_limit: Duration,
 ) -> Result<HttpResponse, HttpError> {
@@ -248,13 +249,11 @@ async fn send_with(
         {
             return Ok(response);
         }
-        let stream = match url.scheme {
-            Scheme::Http => dial(hosts, &url.host, url.port).await,
-            Scheme::Https => {
-                let config = Arc::new(tls.map_err(Failure::other)?);
-                dial_tls(hosts, &url.host, url.port, config).await
-            }
+        let tls = match url.scheme {
+            Scheme::Http => None,
+            Scheme::Https => Some(tls.map_err(Failure::other)?),
         };
+        let stream = dial_with(hosts, &url.host, url.port, tls.as_ref(), Reading::AtOnce).await;
         let stream = stream.map_err(|error| Failure::connecting(&error))?;
         let connection = Connection::over(stream, format!("{}:{}", url.host, url.port)).await;
         let response = send_over(connection.map_err(Failure::exchanging)?).await;
@@ -298,16 +297,6 @@ pub fn config(tls: &HttpTls<'_>) -> Result<ClientConfig, String> {
     let identity = identity.map_err(|error| format!("{error}: {}", root_cause(&error)))?;
     let resolver = SingleCertAndKey::from(identity.0);
     Ok(builder.with_client_cert_resolver(Arc::new(resolver)))
-}
-
-/// As [`config`], for a gRPC client. Its servers require ALPN.
-///
-/// # Errors
-/// As there.
-pub fn grpc_config(tls: &HttpTls<'_>) -> Result<ClientConfig, String> {
-    let mut config = config(tls)?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(config)
 }
 
 async fn exchange(
@@ -374,6 +363,7 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use crate::remote::tests::connected_host;
 
     async fn serve(response: &'static str) -> EtcdUrl {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -492,6 +482,31 @@ mod tests {
         });
         let client_key = KeyFile::from(client_key.serialize_pem().into_bytes());
         (url.parse().unwrap(), ca.pem(), (client.pem(), client_key))
+    }
+
+    #[tokio::test]
+    async fn a_host_that_speaks_tls_with_its_own_key_gives_the_same_answers_and_errors() {
+        let (url, ca, accepted) = serve_tls("127.0.0.1").await;
+        let (_, other_ca, rejected) = serve_tls("127.0.0.1").await;
+        let (host, dir) = (connected_host(), tempfile::tempdir().unwrap());
+        let (through_host, file) = (Hosts::as_seen_from(&host).unwrap(), dir.path().join("key"));
+        for (ca, (client, key)) in [(&ca, &accepted), (&ca, &rejected), (&other_ca, &accepted)] {
+            let ask = async |hosts: &Hosts, key: &KeyFile| {
+                let tls = HttpTls {
+                    ca: ca.as_bytes(),
+                    identity: Some((client.as_bytes(), key)),
+                };
+                get(hosts, &url, "/", Some(&tls), Duration::from_secs(30)).await
+            };
+            let direct = ask(&Hosts::default(), key).await;
+            let der = PrivateKeyDer::from_pem_slice(&key.pem).unwrap();
+            for stored in [&key.pem[..], der.secret_der()] {
+                crate::files::write_atomic(&file, stored, 0o600).unwrap();
+                let on_host = KeyFile::read(host.path(&file)).unwrap();
+                assert_eq!(ask(&through_host, &on_host).await, direct);
+            }
+            assert_eq!(ask(&through_host, key).await, direct);
+        }
     }
 
     #[tokio::test]

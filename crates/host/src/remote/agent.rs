@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use super::failure::RemoteFileError;
 use super::heartbeat::{HEARTBEAT_INTERVAL, IDLE_TIMEOUT, IdleTimer};
@@ -26,6 +27,8 @@ type Frame = io::Result<(ClientMessage, Vec<u8>)>;
 /// Frames that may be queued. A faster sender is held back by the connection.
 const MAX_QUEUED: usize = 4;
 
+const CANCEL_INTERVAL: Duration = Duration::from_millis(200);
+
 /// A running job, as its handler sees it.
 pub struct Job<'a> {
     pub name: &'a str,
@@ -42,6 +45,15 @@ pub struct Job<'a> {
     pub report_progress: &'a dyn Fn(Payload),
     /// Streams bytes to the client before the job ends.
     pub(super) send_bytes: &'a dyn Fn(&[u8]),
+}
+
+impl Job<'_> {
+    /// Completes soon after the job was cancelled.
+    pub async fn cancelled(&self) {
+        while !self.is_cancelled.load(Ordering::Relaxed) {
+            tokio::time::sleep(CANCEL_INTERVAL).await;
+        }
+    }
 }
 
 /// A job's response or error, in the job's own format.

@@ -10,7 +10,7 @@ use super::RemoteHost;
 use crate::files::FileError;
 
 /// The error kinds that callers distinguish, for errors without an OS error code.
-const KINDS: [(ErrorKind, &str); 7] = [
+const KINDS: [(ErrorKind, &str); 8] = [
     (ErrorKind::NotFound, "not-found"),
     (ErrorKind::AlreadyExists, "already-exists"),
     (ErrorKind::FileTooLarge, "file-too-large"),
@@ -18,6 +18,7 @@ const KINDS: [(ErrorKind, &str); 7] = [
     (ErrorKind::IsADirectory, "is-a-directory"),
     (ErrorKind::InvalidInput, "invalid-input"),
     (ErrorKind::StorageFull, "storage-full"),
+    (ErrorKind::UnexpectedEof, "unexpected-eof"),
 ];
 
 /// A [`FileError`] in serializable form.

@@ -198,14 +198,22 @@ pub fn key_bytes(store: &KeyStore, key: &RemoteKey) -> io::Result<Zeroizing<Vec<
     })
 }
 
+/// Agent side: returns the key behind a placeholder, in whichever format its file has.
+pub(super) fn key_for_signing(
+    store: &KeyStore,
+    key: &RemoteKey,
+) -> io::Result<Arc<dyn SigningKey>> {
+    let signing = signing_key(&key.label, &key_bytes(store, key)?);
+    signing.ok_or_else(|| io::Error::other("the key can't be used for signing"))
+}
+
 pub(super) fn sign(
     store: &KeyStore,
     key: &RemoteKey,
     scheme: u16,
     message: &[u8],
 ) -> io::Result<Vec<u8>> {
-    let signing = signing_key(&key.label, &key_bytes(store, key)?);
-    let signer = signing.and_then(|signing| signing.choose_scheme(&[scheme.into()]));
+    let signer = key_for_signing(store, key)?.choose_scheme(&[scheme.into()]);
     let signer = signer.ok_or_else(|| io::Error::other("the key does not support this scheme"))?;
     signer.sign(message).map_err(io::Error::other)
 }

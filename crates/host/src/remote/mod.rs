@@ -19,13 +19,13 @@ pub mod relay;
 mod request;
 pub mod survey;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tunnel;
+mod tunnel_client;
 mod wire;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -42,6 +42,7 @@ pub use offer::Offer;
 pub(crate) use request::{PairHeader, Request};
 use serde::de::DeserializeOwned;
 pub(crate) use tunnel::{AgentTls, Tunnel};
+pub(crate) use tunnel_client::{Opening, TunnelStream};
 pub use wire::{PROTOCOL, Payload, decode, encode};
 
 use self::answers::{Answers, Response};
@@ -380,14 +381,14 @@ impl RemoteHost {
         connection.link.clone()
     }
 
-    /// Connects to a port from this host. Returns a socket that is tunnelled to the server.
+    /// Begins to connect to a port from this host. It has to be called within a runtime.
     ///
     /// # Errors
-    /// As connect(2) on that host, or the host can't be reached.
-    pub(crate) fn dial(&self, tunnel: &Tunnel) -> io::Result<UnixStream> {
+    /// The host can't be reached.
+    pub(crate) fn dial(&self, tunnel: &Tunnel) -> io::Result<(TunnelStream, Opening)> {
         let link = self.link();
         let link = link.map_err(|why| io::Error::new(io::ErrorKind::NotConnected, why))?;
-        tunnel::dial(&link, tunnel)
+        tunnel_client::dial(&link, tunnel)
     }
 
     /// The ID of its machine, if known.

@@ -8,6 +8,7 @@ use std::{fs, thread};
 use etcdha_model::SecretBytes;
 use rustls::SignatureScheme;
 use rustls::sign::SigningKey;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 use crate::access::Reader;
@@ -31,6 +32,11 @@ pub(super) fn remote_host(link: Link, reconnect: Option<Reconnect>) -> Host {
         ..Target::default()
     };
     Host::Ssh(RemoteHost::new(target, Ok(link), reconnect))
+}
+
+/// This machine as a host with `ssh:`.
+pub(crate) fn connected_host() -> Host {
+    remote_host(link(no_handler), None)
 }
 
 fn no_handler(job: &Job<'_>) -> JobResult {
@@ -228,13 +234,13 @@ fn a_private_key_stays_where_it_is_and_signs_there() {
     }
 }
 
-#[test]
-fn a_tunnel_forwards_in_both_directions() {
-    forwards_in_both_directions(false);
-    forwards_in_both_directions(true);
+#[tokio::test]
+async fn a_tunnel_forwards_in_both_directions() {
+    forwards_in_both_directions(false).await;
+    forwards_in_both_directions(true).await;
 }
 
-fn forwards_in_both_directions(is_compressed: bool) {
+async fn forwards_in_both_directions(is_compressed: bool) {
     let host = remote_host(link(no_handler), None);
     let host = host.remote().unwrap();
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -251,17 +257,14 @@ fn forwards_in_both_directions(is_compressed: bool) {
         is_compressed,
         tls: None,
     };
-    let mut stream = host.dial(&tunnel).unwrap();
+    let (stream, _) = host.dial(&tunnel).unwrap();
     let sent: Vec<u8> = (0..3_u32 << 20).map(|at| (at % 251) as u8).collect();
-    let mut to = stream.try_clone().unwrap();
-    let to_send = sent.clone();
-    let writer = thread::spawn(move || to.write_all(&to_send).unwrap());
-    let mut received = Vec::new();
-    stream.read_to_end(&mut received).unwrap();
+    let ((mut from, mut to), mut received) = (tokio::io::split(stream), Vec::new());
+    tokio::try_join!(to.write_all(&sent), from.read_to_end(&mut received)).unwrap();
     assert!(received == sent, "{} bytes", received.len());
-    writer.join().unwrap();
     echo.join().unwrap();
-    let error = host.dial(&tunnel).unwrap_err();
+    let (_stream, mut opening) = host.dial(&tunnel).unwrap();
+    let error = opening.next().await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
 }
 

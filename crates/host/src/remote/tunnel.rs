@@ -3,34 +3,34 @@
 //! Each side buffers as much as a socket does. Beyond that there is no flow control: what a server
 //! sends is bounded by its client, which speaks HTTP.
 //!
-//! A tunnel can compress what the server sends. For that the agent has to be the end of the TLS
-//! connection, so the client's key must be on its host.
+//! If the client's key is on the agent's host, the agent can be the end of the TLS connection. That
+//! saves the round trips of the handshake, and lets it compress what the server sends.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::net::{TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::RecvTimeoutError;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
 
+use etcdha_model::RemoteKey;
 use rustls::pki_types::ServerName;
 use serde::{Deserialize, Serialize};
-use zstd::stream::write::{Decoder, Encoder};
+use zstd::stream::write::Encoder;
 
 use super::agent::{Job, JobResult};
 use super::failure::RemoteFileError;
-use super::keys::{KeyStore, with_keys};
-use super::link::{Event, JobEvents, Link, RpcError};
+use super::keys::key_for_signing;
 use super::wire::{decode, encode};
-use crate::client_key::KeyFile;
+use crate::client_key::ClientIdentity;
 use crate::dial::over_tls;
 use crate::files::failed;
-use crate::http::request::{HttpTls, grpc_config};
+use crate::http::request::{HttpTls, config};
 
 /// Name of the agent job that opens a tunnel.
 pub(super) const JOB: &str = "dial";
@@ -42,7 +42,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Most bytes forwarded in one frame.
-const CHUNK_BYTES: usize = 64 << 10;
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
 /// The fastest ordinary level of zstd, so that a fast link is not slowed down.
 const COMPRESSION_LEVEL: i32 = 1;
@@ -53,15 +53,17 @@ pub(crate) struct Tunnel {
     pub(crate) host: String,
     pub(crate) port: u16,
     pub(crate) is_compressed: bool,
-    /// If this is set, the agent speaks TLS for a gRPC client.
+    /// If this is set, the agent speaks TLS for the client.
     pub(crate) tls: Option<AgentTls>,
 }
 
-/// The PEM contents of a TLS client. Its key is a placeholder.
-#[derive(Debug, Serialize, Deserialize)]
+/// A TLS client whose key is on the agent's host. Certificates are PEM.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AgentTls {
     pub(crate) ca: Vec<u8>,
-    pub(crate) identity: Option<(Vec<u8>, Vec<u8>)>,
+    pub(crate) identity: Option<(Vec<u8>, RemoteKey)>,
+    /// The protocols to offer with ALPN.
+    pub(crate) protocols: Vec<Vec<u8>>,
 }
 
 /// Passes what is written on to the client.
@@ -69,10 +71,7 @@ struct ToClient<'a>(&'a dyn Fn(&[u8]));
 
 impl Write for ToClient<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // An empty frame would end the tunnel.
-        if !bytes.is_empty() {
-            self.0(bytes);
-        }
+        self.0(bytes);
         Ok(bytes.len())
     }
 
@@ -81,13 +80,16 @@ impl Write for ToClient<'_> {
     }
 }
 
-/// Agent side: connects, and forwards in both directions until either side closes.
+/// Agent side: connects, and forwards in both directions until either side closes. It reports progress
+/// when the port is open, and again after its own TLS handshake.
 pub(super) fn serve_job(job: Job<'_>) -> JobResult {
     let tunnel: Tunnel = decode(&job.request).map_err(|error| encode(&error.to_string()))?;
-    let opened = open(&tunnel, job.keys, ToClient(job.send_bytes));
-    let opened = opened.map_err(failed("connect to", Path::new(&tunnel.host)));
-    let (stream, mut to_client) = opened.map_err(|error| encode(&RemoteFileError::of(&error)))?;
-    (job.report_progress)(encode(&()));
+    let (failure_sender, failure) = mpsc::channel();
+    let failed = |error| {
+        let error = failed("connect to", Path::new(&tunnel.host))(error);
+        encode(&RemoteFileError::of(&error))
+    };
+    let (stream, mut to_client) = open(&tunnel, &job, failure_sender).map_err(failed)?;
     let (is_over, stream, more) = (&AtomicBool::new(false), &stream, job.more);
     thread::scope(|scope| {
         scope.spawn(move || {
@@ -107,22 +109,30 @@ pub(super) fn serve_job(job: Job<'_>) -> JobResult {
             && send(&mut to_client, &chunk[..length]).is_ok()
         {}
         is_over.store(true, Ordering::Relaxed);
-        (job.send_bytes)(&[]);
     });
-    Ok(encode(&()))
+    failure
+        .try_recv()
+        .map_or(Ok(encode(&())), |it| Err(failed(it)))
 }
 
-/// Returns the socket to the server, and where the server's bytes are written.
+/// Returns the socket to the server, and where the server's bytes are written. `failure` gets the
+/// error that ends a TLS connection.
 fn open<'a>(
     tunnel: &Tunnel,
-    keys: &KeyStore,
-    to_client: ToClient<'a>,
+    job: &Job<'a>,
+    failure: Sender<io::Error>,
 ) -> io::Result<(File, Box<dyn Write + 'a>)> {
     let stream = connect(&tunnel.host, tunnel.port)?;
+    (job.report_progress)(encode(&()));
     let socket: OwnedFd = match &tunnel.tls {
-        Some(tls) => with_tls(stream, &tunnel.host, tls, keys)?.into(),
+        Some(tls) => {
+            let socket = with_tls(stream, (&tunnel.host, tls), job, failure)?;
+            (job.report_progress)(encode(&()));
+            socket.into()
+        }
         None => stream.into(),
     };
+    let to_client = ToClient(job.send_bytes);
     let to_client: Box<dyn Write> = if tunnel.is_compressed {
         Box::new(Encoder::new(to_client, COMPRESSION_LEVEL)?)
     } else {
@@ -131,26 +141,23 @@ fn open<'a>(
     Ok((socket.into(), to_client))
 }
 
-/// Completes the TLS handshake. Returns a socket for the plain text.
+/// Completes the TLS handshake, unless the client gives up. Returns a socket for the plain text.
 fn with_tls(
     stream: TcpStream,
-    host: &str,
-    tls: &AgentTls,
-    keys: &KeyStore,
+    (host, tls): (&str, &AgentTls),
+    job: &Job<'_>,
+    failure: Sender<io::Error>,
 ) -> io::Result<UnixStream> {
-    let identity = match &tls.identity {
-        Some((certificate, key)) => {
-            Some((certificate, KeyFile::from(with_keys(keys, key)?.to_vec())))
-        }
-        None => None,
-    };
-    let config = grpc_config(&HttpTls {
+    let trust = HttpTls {
         ca: &tls.ca,
-        identity: identity
-            .as_ref()
-            .map(|(certificate, key)| (&certificate[..], key)),
-    });
-    let config = Arc::new(config.map_err(io::Error::other)?);
+        identity: None,
+    };
+    let mut config = config(&trust).map_err(io::Error::other)?;
+    if let Some((certificate, key)) = &tls.identity {
+        let identity = ClientIdentity::new(certificate, key_for_signing(job.keys, key)?);
+        identity.map_err(io::Error::other)?.add_to(&mut config);
+    }
+    config.alpn_protocols.clone_from(&tls.protocols);
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -160,18 +167,32 @@ fn with_tls(
     ours.set_nonblocking(true)?;
     let (mut server, mut client) = runtime.block_on(async {
         let stream = Box::new(tokio::net::TcpStream::from_std(stream)?);
-        let server = tokio::time::timeout(TIMEOUT, over_tls(stream, name, config)).await??;
+        let server = tokio::select! {
+            server = over_tls(stream, name, Arc::new(config)) => server?,
+            () = job.cancelled() => return Err(io::ErrorKind::Interrupted.into()),
+        };
         io::Result::Ok((server, tokio::net::UnixStream::from_std(ours)?))
     })?;
     thread::spawn(move || {
-        let copy = tokio::io::copy_bidirectional_with_sizes;
-        runtime.block_on(copy(&mut server, &mut client, CHUNK_BYTES, CHUNK_BYTES))
+        let (mut from_server, mut to_server) = tokio::io::split(&mut server);
+        let (mut from_client, mut to_client) = client.split();
+        runtime.block_on(async {
+            let mut from_server =
+                tokio::io::BufReader::with_capacity(CHUNK_BYTES, &mut from_server);
+            // A server that rejects the client says why, even if it takes no more bytes.
+            tokio::select! {
+                copied = tokio::io::copy_buf(&mut from_server, &mut to_client) => {
+                    drop(copied.map_err(|error| failure.send(error)));
+                }
+                Ok(_) = tokio::io::copy(&mut from_client, &mut to_server) => {}
+            }
+        });
     });
     Ok(theirs)
 }
 
 /// Writes bytes so that they arrive without waiting for more.
-fn send(to: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn send(to: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
     to.write_all(bytes)?;
     to.flush()
 }
@@ -188,56 +209,4 @@ pub(super) fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
         }
     }
     Err(last)
-}
-
-/// Connects through an agent. Returns a socket that is tunnelled to the server.
-pub(super) fn dial(link: &Arc<Link>, tunnel: &Tunnel) -> io::Result<UnixStream> {
-    let lost = |error| match error {
-        RpcError::Lost(why) => io::Error::new(io::ErrorKind::NotConnected, why),
-        RpcError::Failed(why) => match decode::<RemoteFileError>(&why) {
-            Ok(failure) => failure.source(),
-            Err(error) => io::Error::other(error),
-        },
-    };
-    let (id, events) = link.begin_job(JOB, encode(tunnel), &[]).map_err(lost)?;
-    loop {
-        match events.next() {
-            Ok(Event::Progress(_)) => break,
-            Ok(Event::Heartbeat | Event::Bytes(_)) => {}
-            Ok(Event::Ended(Err(why))) => return Err(lost(RpcError::Failed(why))),
-            Ok(Event::Ended(Ok(_))) | Err(_) => return Err(io::ErrorKind::NotConnected.into()),
-        }
-    }
-    let (ours, theirs) = UnixStream::pair()?;
-    let mut from = ours.try_clone()?;
-    let outgoing = Arc::clone(link);
-    thread::spawn(move || {
-        let mut chunk = vec![0; CHUNK_BYTES];
-        while let Ok(length @ 1..) = from.read(&mut chunk) {
-            if outgoing.send_bytes(id, &chunk[..length]).is_err() {
-                break;
-            }
-        }
-        outgoing.cancel(id);
-    });
-    let is_compressed = tunnel.is_compressed;
-    thread::spawn(move || {
-        if !is_compressed {
-            forward_from_server(&events, &ours);
-        } else if let Ok(decoder) = Decoder::new(&ours) {
-            forward_from_server(&events, decoder);
-        }
-        ours.shutdown(Shutdown::Both)
-    });
-    Ok(theirs)
-}
-
-fn forward_from_server(events: &JobEvents, mut to: impl Write) {
-    loop {
-        match events.next() {
-            Ok(Event::Bytes(bytes)) if !bytes.is_empty() && send(&mut to, &bytes).is_ok() => {}
-            Ok(Event::Heartbeat | Event::Progress(_)) => {}
-            _ => break,
-        }
-    }
 }
