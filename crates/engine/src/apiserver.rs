@@ -31,7 +31,7 @@ pub(crate) fn api_access(client: &ApiClient, context: &Context) -> Result<ApiAcc
 /// # Errors
 /// A file is missing or can't be read.
 pub fn load_credentials(files: &CredentialFiles, nodes: &[Node]) -> Result<Credentials, StepError> {
-    let (CredentialFiles::Kubeconfig { on, .. } | CredentialFiles::Files { on, .. }) = files;
+    let on = files.on();
     let node = nodes.iter().find(|node| node.name.as_str() == on);
     let node =
         node.ok_or_else(|| StepError::Message(format!("node {on} is not known to this run")))?;

@@ -16,6 +16,7 @@ use etcdha_model::NodeName;
 use etcdha_pki::CertificateAuthority;
 use etcdha_steps::{Action, Outcome, Receipt, RestoreDataDir, Step};
 
+use super::agent_steps::{AgentCall, repeat_if_lost};
 use super::engine::{Events, Executor, Progress};
 use super::operations::{etcd_failure, restore_data_dir};
 use super::remote_steps;
@@ -84,10 +85,10 @@ impl Context {
     /// Fails if the node's root was unmounted. The files below the mount point are not the node's,
     /// so nothing there shows that a step was undone or that a file is missing.
     fn ensure_same_root(&self, node: &Node) -> Result<(), StepError> {
-        let now = match stat::at(node.host.root()) {
-            Err(error) if node.host.remote().is_some() => return Err(error.into()),
-            found => found.ok().flatten(),
-        };
+        if node.host.remote().is_some() {
+            return Ok(());
+        }
+        let now = stat::at(node.host.root()).ok().flatten();
         let now = now.map(|found| (found.device, found.inode));
         let mut roots = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
         let first = match now {
@@ -180,6 +181,9 @@ impl Executor for Context {
             let done = self.execute_remote(host, step, progress).await;
             self.restore_failed = done.is_err();
             return done;
+        }
+        if let Some(call) = AgentCall::of_step(step, self) {
+            return repeat_if_lost(async || call.run(progress)).await;
         }
         operations::run(&step.action, self, step.on.name(), progress).await
     }

@@ -19,6 +19,7 @@ use etcdha_steps::{
     Action, DependsOn, Outcome, Receipt, Reversibility, RunResult, Step, StepRecord, StepState,
     Target,
 };
+use serde::{Deserialize, Serialize};
 
 use super::journal::Journal;
 use super::receipt_file::ReceiptError;
@@ -70,7 +71,7 @@ pub trait Executor {
 }
 
 /// The progress of a running step.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Progress {
     /// Units done so far.
     pub done: u64,

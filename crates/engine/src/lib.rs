@@ -4,6 +4,7 @@
 //! Invariant: the engine decides nothing that the plan does not say. Secrets are generated while
 //! a plan is applied, so a receipt never contains one.
 
+mod agent_steps;
 mod apiserver;
 mod context;
 mod engine;
@@ -12,6 +13,7 @@ mod journal;
 mod operations;
 mod poll;
 mod receipt_file;
+mod remote_error;
 mod remote_keys;
 mod remote_steps;
 mod schedule;

@@ -10,16 +10,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use etcdha_formats::snapshot::StoredKubernetes;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{
     ClientWrites, Node, find_damage, read_client_writes, read_stored_kubernetes, read_v2_keys,
 };
-use etcdha_host::remote::{
-    Job, JobResult, Payload, RemoteFileError, RemoteHost, RpcError, decode, encode,
-};
+use etcdha_host::remote::{Job, JobResult, Payload, RemoteHost, decode, encode};
 use etcdha_host::{Host, HostPath};
 use etcdha_steps::{Outcome, PullImage, RestoreDataDir, Step};
 use serde::de::DeserializeOwned;
@@ -28,7 +25,8 @@ use serde::{Deserialize, Serialize};
 use super::context::Context;
 use super::engine::{Executor, Progress};
 use super::operations::{pull_image, restore_data_dir};
-use super::remote_keys;
+use super::remote_error::{RemoteStepError, invalid_message, job_error};
+use super::{agent_steps, remote_keys};
 use crate::error::StepError;
 
 /// Name of the agent job for data directories.
@@ -36,9 +34,6 @@ const JOB: &str = "data";
 
 /// Bytes of a snapshot per request.
 const CHUNK_BYTES: usize = 4 << 20;
-
-/// How often a running step checks whether it was cancelled.
-const INTERVAL: Duration = Duration::from_millis(200);
 
 /// A request to the agent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -64,52 +59,6 @@ enum Task {
     Damage(PathBuf, PathBuf),
     StoredKubernetes(PathBuf),
     PullImage(PullImage),
-}
-
-/// A step's error on the agent, in serializable form.
-#[derive(Debug, Serialize, Deserialize)]
-enum RemoteStepError {
-    File(RemoteFileError),
-    PreconditionFailed {
-        what: String,
-        expected: String,
-        found: String,
-    },
-    Other(String),
-}
-
-impl RemoteStepError {
-    fn of(error: &StepError) -> Self {
-        match error {
-            StepError::File(error) => Self::File(RemoteFileError::of(error)),
-            StepError::PreconditionFailed {
-                what,
-                expected,
-                found,
-            } => Self::PreconditionFailed {
-                what: what.clone(),
-                expected: expected.clone(),
-                found: found.clone(),
-            },
-            error => Self::Other(super::engine::error_chain(error)),
-        }
-    }
-
-    fn error(self, host: &RemoteHost) -> StepError {
-        match self {
-            Self::File(failure) => StepError::File(failure.to_error(host)),
-            Self::PreconditionFailed {
-                what,
-                expected,
-                found,
-            } => StepError::PreconditionFailed {
-                what,
-                expected,
-                found,
-            },
-            Self::Other(text) => StepError::Message(text),
-        }
-    }
 }
 
 impl Context {
@@ -201,7 +150,7 @@ impl Context {
         }
     }
 
-    fn backups_on(&self, on: &str) -> PathBuf {
+    pub(super) fn backups_on(&self, on: &str) -> PathBuf {
         let mut nodes = self.nodes.iter();
         let node = nodes.find(|node| node.name.as_str() == on);
         node.map_or(self.backup_dir.as_path(), |node| {
@@ -332,15 +281,9 @@ fn call<T: DeserializeOwned>(
     bytes: &[u8],
     on_progress: &mut dyn FnMut(Option<Payload>) -> bool,
 ) -> Result<T, StepError> {
-    let invalid_response = |error: serde_json::Error| StepError::Message(error.to_string());
-    match host.run_job(JOB, encode(request), bytes, on_progress) {
-        Ok((response, _)) => decode(&response).map_err(invalid_response),
-        Err(RpcError::Failed(why)) => {
-            let reason: RemoteStepError = decode(&why).map_err(invalid_response)?;
-            Err(reason.error(host))
-        }
-        Err(RpcError::Lost(why)) => Err(StepError::File(host.lost(&why))),
-    }
+    let result = host.run_job(JOB, encode(request), bytes, on_progress);
+    let (response, _) = result.map_err(|error| job_error(host, error, &|it| it.to_error(host)))?;
+    decode(&response).map_err(|error| invalid_message(&error))
 }
 
 /// Uploads the decoded snapshot, unless the agent already has it.
@@ -391,22 +334,17 @@ impl AgentState {
     /// # Errors
     /// The encoded error, for the other run to report.
     pub fn serve_job(&self, job: &Job<'_>) -> JobResult {
-        if job.name == remote_keys::JOB {
-            return remote_keys::serve_job(job);
-        }
-        let encode_error = |error: &StepError| encode(&RemoteStepError::of(error));
-        let request = if job.name == JOB {
-            decode(&job.request).map_err(|error| error.to_string())
-        } else {
-            Err(format!("unknown job {}", job.name))
+        let result = match job.name {
+            remote_keys::JOB => return remote_keys::serve_job(job),
+            agent_steps::JOB => agent_steps::serve_job(job),
+            JOB => self.handle(job),
+            name => Err(StepError::Message(format!("unknown job {name}"))),
         };
-        let request: DataRequest =
-            request.map_err(|error| encode_error(&StepError::Message(error)))?;
-        self.handle(request, job)
-            .map_err(|error| encode_error(&error))
+        result.map_err(|error| encode(&RemoteStepError::of(error)))
     }
 
-    fn handle(&self, request: DataRequest, job: &Job<'_>) -> Result<Payload, StepError> {
+    fn handle(&self, job: &Job<'_>) -> Result<Payload, StepError> {
+        let request: DataRequest = decode(&job.request).map_err(|error| invalid_message(&error))?;
         let on = request.on;
         let name = on.parse();
         let name =
@@ -504,7 +442,7 @@ impl AgentState {
     }
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, StepError> {
+pub(super) fn runtime() -> Result<tokio::runtime::Runtime, StepError> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build();
     runtime.map_err(|error| StepError::Message(format!("start a runtime: {error}")))
@@ -521,14 +459,9 @@ fn until_cancelled<T>(
     job: &Job<'_>,
 ) -> Result<T, StepError> {
     runtime()?.block_on(async {
-        let cancelled = async {
-            while !job.is_cancelled.load(Ordering::Relaxed) {
-                tokio::time::sleep(INTERVAL).await;
-            }
-        };
         tokio::select! {
             done = work => done,
-            () = cancelled => Err(StepError::Message("interrupted".to_owned())),
+            () = job.cancelled() => Err(StepError::Message("interrupted".to_owned())),
         }
     })
 }

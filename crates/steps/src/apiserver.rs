@@ -56,6 +56,14 @@ pub enum CredentialFiles {
     },
 }
 
+impl CredentialFiles {
+    /// The node that has the files.
+    pub fn on(&self) -> &str {
+        let (Self::Kubeconfig { on, .. } | Self::Files { on, .. }) = self;
+        on
+    }
+}
+
 /// The etcd that a kube-apiserver uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

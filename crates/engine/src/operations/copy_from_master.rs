@@ -1,7 +1,9 @@
 //! Runs the step [`CopyFromMaster`].
 
+use std::path::Path;
+
 use etcdha_host::node::Node;
-use etcdha_host::{files, program, stat, transfer};
+use etcdha_host::{files, parallel_map, program, stat, transfer};
 use etcdha_steps::{CopyFromMaster, Outcome};
 
 use super::Operation;
@@ -14,6 +16,26 @@ fn remove_markers(step: &CopyFromMaster, target: &Node) -> Result<(), StepError>
         files::remove(target.path(directory.join(CopyFromMaster::UNFINISHED)))?;
     }
     Ok(())
+}
+
+fn copy(path: &Path, source: &Node, target: &Node) -> Result<(), StepError> {
+    let (from, to) = (source.path(path), target.path(path));
+    if !stat::exists(&to)? {
+        if let Some(directory) = to.parent() {
+            files::ensure_dir(directory, 0o755)?;
+        }
+        let is_public = stat::require(&from)?.mode & 0o004 != 0
+            && path.extension().is_none_or(|it| it != "key");
+        transfer::copy(&from, &to, if is_public { 0o644 } else { 0o600 })?;
+    }
+    if program::digest(&to)? == program::digest(&from)? {
+        return Ok(());
+    }
+    Err(StepError::PreconditionFailed {
+        what: to.to_string(),
+        expected: format!("the same as on {}", source.name),
+        found: "another file".into(),
+    })
 }
 
 impl Operation for CopyFromMaster {
@@ -29,24 +51,8 @@ impl Operation for CopyFromMaster {
             files::ensure_dir(target.path(directory), mode & 0o777)?;
             files::write_atomic(target.path(directory.join(Self::UNFINISHED)), b"", 0o600)?;
         }
-        for path in &self.paths {
-            let (from, to) = (source.path(path), target.path(path));
-            if !stat::exists(&to)? {
-                if let Some(directory) = to.parent() {
-                    files::ensure_dir(directory, 0o755)?;
-                }
-                let is_public = stat::require(&from)?.mode & 0o004 != 0
-                    && path.extension().is_none_or(|it| it != "key");
-                transfer::copy(&from, &to, if is_public { 0o644 } else { 0o600 })?;
-            }
-            if program::digest(&to)? != program::digest(&from)? {
-                return Err(StepError::PreconditionFailed {
-                    what: to.to_string(),
-                    expected: format!("the same as on {}", self.from),
-                    found: "another file".into(),
-                });
-            }
-        }
+        let copies = parallel_map(&self.paths, |path| copy(path, source, target));
+        copies.into_iter().collect::<Result<(), _>>()?;
         remove_markers(self, target)?;
         Ok(Outcome::Plain)
     }

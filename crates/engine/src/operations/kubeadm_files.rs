@@ -9,12 +9,12 @@
 //! A CA or the service account key is left alone once a manifest exists, because the cluster may
 //! trust it by then.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
-use etcdha_host::stat;
+use etcdha_host::{parallel_map, stat};
 use etcdha_model::file_text;
 use etcdha_steps::{KUBEADM_LEAVES, KUBECONFIGS, KubeadmJoin, needs_content};
 
@@ -85,14 +85,14 @@ pub(super) fn repeatable(
     call()?;
     super::cross_certificates::append(node, certificates_dir)?;
     // kubeadm syncs nothing. Without the record, nobody would repair what a power cut leaves.
-    let mut directories = BTreeSet::new();
-    for path in &unwritten {
-        if stat::exists(node.path(path))? {
-            files::sync_file(node.path(path))?;
-            directories.extend(path.parent());
+    let synced = parallel_map(&unwritten, |path| {
+        if !stat::exists(node.path(path))? {
+            return Ok(None);
         }
-    }
-    for directory in directories {
+        files::sync_file(node.path(path)).map(|()| path.parent())
+    });
+    let directories = synced.into_iter().filter_map(Result::transpose);
+    for directory in directories.collect::<Result<BTreeSet<_>, _>>()? {
         files::sync_dir(node.path(directory))?;
     }
     files::remove(&record)?;
@@ -103,15 +103,18 @@ pub(super) fn repeatable(
 fn clear_partial_groups(node: &Node, certificates_dir: &Path) -> Result<Vec<PathBuf>, FileError> {
     let earlier = recorded(node)?;
     let was_missing = |path: &PathBuf| earlier.lines().any(|line| Path::new(line) == path);
+    let groups = groups(certificates_dir);
+    let found = parallel_map(groups.iter().flat_map(|group| &group.paths), |path| {
+        Ok((path.clone(), size_of(node, path)?))
+    });
+    let found: BTreeMap<_, _> = found.into_iter().collect::<Result<_, FileError>>()?;
     // kubeadm writes the manifests last, so the keys may have been in use since then.
-    let mut may_have_run = false;
-    for manifest in KubeadmJoin::MANIFESTS {
-        may_have_run |= size_of(node, manifest)?.is_some_and(|size| size > 0);
-    }
+    let may_have_run = KubeadmJoin::MANIFESTS
+        .iter()
+        .any(|manifest| found[Path::new(manifest)].is_some_and(|size| size > 0));
     let mut unwritten = Vec::new();
-    for Group { paths, is_shared } in groups(certificates_dir) {
-        let sizes = paths.iter().map(|path| size_of(node, path));
-        let sizes = sizes.collect::<Result<Vec<_>, _>>()?;
+    for Group { paths, is_shared } in groups {
+        let sizes = Vec::from_iter(paths.iter().map(|path| found[path]));
         let has_content = sizes.iter().flatten().any(|size| *size > 0);
         let may_be_trusted = is_shared && may_have_run && has_content;
         let is_kubeadms = paths.iter().all(was_missing) && !may_be_trusted;

@@ -77,7 +77,7 @@ mod replace_address;
 mod replace_certificates;
 mod replace_manifest;
 mod repoint_apiserver;
-mod restart_member;
+pub(crate) mod restart_member;
 mod restart_older_pods;
 mod restart_program;
 pub(super) mod restore_data_dir;

@@ -20,6 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::static_pod::{self, ETCD, has_exited};
 use super::wait_apiserver::REQUEST_TIMEOUT;
+use crate::apiserver::etcd_access;
 use crate::context::Context;
 use crate::engine::{Progress, error_chain};
 use crate::error::StepError;
@@ -30,25 +31,27 @@ const START_SECONDS: u64 = 120;
 
 const INTERVAL: Duration = Duration::from_millis(150);
 
+/// Returns the client URLs of the other healthy voters, the leader's first.
+pub(super) fn other_members(view: &ClusterView, own: MemberId) -> Vec<ClientUrl> {
+    let others = view.voters().filter(|it| it.info.id != own);
+    let mut others = Vec::from_iter(others.filter(|it| it.is_healthy()));
+    let leader = view.leader().map(|it| it.info.id);
+    others.sort_by_key(|it| Some(it.info.id) != leader);
+    Vec::from_iter(others.iter().flat_map(|it| it.info.client_urls.clone()))
+}
+
 /// Finds another member that the host's apiserver would accept in place of its own, and that accepts
 /// the apiserver. The error says why there is none.
 pub(super) async fn find_route(
     node: &Node,
     etcd: &EtcdUse,
-    view: &ClusterView,
-    own: MemberId,
+    others: &[ClientUrl],
 ) -> Result<Route, String> {
     let (url, from) = etcd
         .loopback_server()
         .ok_or("it uses no loopback address")?;
-    let mut others = Vec::from_iter(
-        view.voters()
-            .filter(|it| it.info.id != own && it.is_healthy()),
-    );
-    let leader = view.leader().map(|it| it.info.id);
-    others.sort_by_key(|it| Some(it.info.id) != leader);
     let mut why = "no other member is healthy".to_owned();
-    for ClientUrl(other) in others.iter().flat_map(|it| &it.info.client_urls) {
+    for ClientUrl(other) in others {
         if other.host.is_loopback() || other.scheme != url.scheme {
             continue;
         }
@@ -121,18 +124,19 @@ pub(super) async fn replace(
     replaced
 }
 
-/// Asks the member where the apiserver will, because its other addresses may have changed.
+/// Asks the member as the apiserver will, because its other addresses may have changed.
 async fn await_member(
     step: &RestartMember,
     context: &Context,
     node: &Node,
 ) -> Result<(), StepError> {
-    let mut access = context.access()?.clone();
-    let server = step.relay.as_ref().and_then(EtcdUse::loopback_server);
-    let (Some(hosts), Some((url, _))) = (Hosts::as_seen_from(&node.host), server) else {
+    let (Some(hosts), Some(etcd)) = (Hosts::as_seen_from(&node.host), &step.relay) else {
         return Ok(());
     };
-    access.hosts = hosts;
+    let Some((url, _)) = etcd.loopback_server() else {
+        return Ok(());
+    };
+    let access = etcd_access(etcd, &hosts, node, context.request_timeout(REQUEST_TIMEOUT))?;
     let url = ClientUrl(url);
     let is_decided = async || match Connection::open(&url, &access).await {
         Ok(connection) => connection.linearizable_read().await.is_ok(),

@@ -30,21 +30,28 @@ pub(super) async fn write(
         static_pod::start(&context.hosts, node, &file.path, progress).await?;
         return Ok(Outcome::Unchanged);
     }
-    let mut outcome = Outcome::Plain;
-    // The run that retired it has backed up the original.
-    if !is_retired(context, node, file, &found)? {
-        expect(&file.path, &file.expect, Some(&found))?;
-        let mut written = backup::Written::default();
-        written.add(
-            on,
-            &file.path,
-            text,
-            backup::back_up(context, on, &file.path)?,
-        );
-        outcome = written.outcome(Vec::new());
-    }
+    let outcome = check_and_back_up(context, on, file, &found)?;
     static_pod::replace(&context.hosts, node, &file.path, text, file.mode, progress).await?;
     Ok(outcome)
+}
+
+/// Backs up the manifest that was `found`, if it is the expected one. Returns the outcome that the step
+/// has once `file` is written.
+pub(super) fn check_and_back_up(
+    context: &Context,
+    on: &str,
+    file: &WriteFile,
+    found: &[u8],
+) -> Result<Outcome, StepError> {
+    // The attempt that retired it has backed up the original.
+    if is_retired(context, context.node(on)?, file, found)? {
+        return Ok(Outcome::Plain);
+    }
+    expect(&file.path, &file.expect, Some(found))?;
+    let mut written = backup::Written::default();
+    let before = backup::back_up(context, on, &file.path)?;
+    written.add(on, &file.path, file.contents.as_bytes(), before);
+    Ok(written.outcome(Vec::new()))
 }
 
 /// Restores the manifest that `file` has replaced. Returns false if there was nothing to restore.

@@ -1,19 +1,22 @@
 //! Runs the step [`RestartMember`].
 
+use super::replace_manifest;
 use etcdha_clients::etcd::{observe, observe_settled};
 use etcdha_host::files;
 use etcdha_host::node::Node;
 use etcdha_host::remote::relay::Route;
 use etcdha_host::systemd::{launch, property};
+use etcdha_model::ClientUrl;
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::request::Query;
 use etcdha_model::{EtcdVersion, MemberId};
 use etcdha_steps::{FileExpectation, Outcome, RestartMember};
+use serde::{Deserialize, Serialize};
 
-use super::expectation::expect;
 use super::wait_apiserver::INTERVAL;
 use super::write_file::{restore, write};
-use super::{Operation, backup, relayed_restart, static_pod, stop_etcd};
+use super::{Operation, relayed_restart, static_pod, stop_etcd};
+use crate::agent_steps::{AgentCall, Work, repeat_if_lost};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::error::StepError;
@@ -32,48 +35,15 @@ impl Operation for RestartMember {
         on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let mut view = None;
-        if self.is_repair {
-            ensure_still_down(context.node(on)?).await?;
-        } else {
-            let found = observe_settled(context.access()?).await?.ignoring_nospace();
-            ensure_quorum_without(self, view.insert(found), on, self.spare)?;
-        }
-        let release = view
-            .as_ref()
-            .and_then(|view| running_release(view, self.id));
-        let (node, file) = (context.node(on)?, &self.file);
-        let (found, text) = (node.read(&file.path)?, file.contents.as_bytes());
-        if self.unit.is_some() || found.as_deref().is_none_or(|found| found == text) {
-            let outcome = write(context, on, file)?;
-            for file in &self.more_files {
-                write(context, on, file)?;
+        let attempt = async || {
+            let turn = Turn::begin(self, context, on).await?;
+            let work = Work::Turn(Box::new(turn.clone()));
+            match AgentCall::of(work, context.node(on)?, context) {
+                Some(call) => call.run(progress),
+                None => turn.run(context, progress).await,
             }
-            restart(self, context, on, release.as_ref(), progress).await?;
-            return Ok(outcome);
-        }
-        // Only writing the manifest would keep the member down for 10 to 15 s.
-        expect(&file.path, &file.expect, found.as_deref())?;
-        let mut written = backup::Written::default();
-        written.add(
-            on,
-            &file.path,
-            text,
-            backup::back_up(context, on, &file.path)?,
-        );
-        let (hosts, release) = (&context.hosts, release.as_ref());
-        if let Some(route) = route(self, node, view.as_ref()).await {
-            relayed_restart::replace(self, context, node, (route, release), progress).await?;
-        } else {
-            let replace = async {
-                let present = (found.as_deref().unwrap_or_default(), file.mode);
-                static_pod::make_way(hosts, node, &file.path, present, release, progress).await?;
-                static_pod::write(hosts, node, &file.path, text, file.mode, progress).await
-            };
-            let apiserver = self.apiserver.as_deref();
-            static_pod::while_stopped(hosts, node, apiserver, progress, replace).await?;
-        }
-        Ok(written.outcome(Vec::new()))
+        };
+        repeat_if_lost(attempt).await
     }
 
     /// Checks the quorum again: undoing is a restart too, and a run often fails because another
@@ -113,16 +83,80 @@ fn running_release(view: &ClusterView, id: MemberId) -> Option<EtcdVersion> {
     view.member(id)?.status.as_ref().ok()?.version.parse().ok()
 }
 
-/// Returns how the host's apiserver is relayed, if that is wanted and works.
-async fn route(step: &RestartMember, node: &Node, view: Option<&ClusterView>) -> Option<Route> {
-    let found = relayed_restart::find_route(node, step.relay.as_ref()?, view?, step.id).await;
-    let name = &node.name;
-    let warn = |why: &String| {
-        tracing::warn!(
-            "the apiserver of {name} restarts too, as it can't use another member: {why}"
-        );
-    };
-    found.inspect_err(warn).ok()
+/// A restart that the cluster can afford. What remains to be done needs only the member's host.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Turn {
+    step: RestartMember,
+    on: String,
+    /// The release that the member was seen to run.
+    release: Option<EtcdVersion>,
+    /// The URLs of the members to which its apiserver could be relayed. A repair has none.
+    others: Option<Vec<ClientUrl>>,
+}
+
+impl Turn {
+    async fn begin(step: &RestartMember, context: &Context, on: &str) -> Result<Self, StepError> {
+        let mut view = None;
+        if step.is_repair {
+            ensure_still_down(context.node(on)?).await?;
+        } else {
+            let found = observe_settled(context.access()?).await?.ignoring_nospace();
+            ensure_quorum_without(step, view.insert(found), on, step.spare)?;
+        }
+        let view = view.as_ref();
+        Ok(Self {
+            step: step.clone(),
+            on: on.to_owned(),
+            release: view.and_then(|view| running_release(view, step.id)),
+            others: view.map(|view| relayed_restart::other_members(view, step.id)),
+        })
+    }
+
+    pub(crate) async fn run(
+        &self,
+        context: &Context,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let (step, on, release) = (&self.step, self.on.as_str(), self.release.as_ref());
+        let (node, file, hosts) = (context.node(on)?, &step.file, &context.hosts);
+        let text = file.contents.as_bytes();
+        let found = node.read(&file.path)?;
+        // Only writing a pod's manifest would keep the member down for 10 to 15 s.
+        let Some(found) = found.filter(|found| step.unit.is_none() && found != text) else {
+            let outcome = write(context, on, file)?;
+            for file in &step.more_files {
+                write(context, on, file)?;
+            }
+            restart(step, context, on, release, progress).await?;
+            return Ok(outcome);
+        };
+        let outcome = replace_manifest::check_and_back_up(context, on, file, &found)?;
+        if let Some(route) = self.route(node).await {
+            relayed_restart::replace(step, context, node, (route, release), progress).await?;
+        } else {
+            let replace = async {
+                let present = (&found[..], file.mode);
+                static_pod::make_way(hosts, node, &file.path, present, release, progress).await?;
+                static_pod::write(hosts, node, &file.path, text, file.mode, progress).await
+            };
+            let apiserver = step.apiserver.as_deref();
+            static_pod::while_stopped(hosts, node, apiserver, progress, replace).await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Returns how the host's apiserver is relayed, if that is wanted and works.
+    async fn route(&self, node: &Node) -> Option<Route> {
+        let (etcd, others) = self.step.relay.as_ref().zip(self.others.as_ref())?;
+        let found = relayed_restart::find_route(node, etcd, others).await;
+        let name = &node.name;
+        let warn = |why: &String| {
+            tracing::warn!(
+                "the apiserver of {name} restarts too, as it can't use another member: {why}"
+            );
+        };
+        found.inspect_err(warn).ok()
+    }
 }
 
 async fn roll_back(

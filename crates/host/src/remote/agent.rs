@@ -42,6 +42,8 @@ pub struct Job<'a> {
     pub(super) more: Receiver<Vec<u8>>,
     /// The private keys that the client knows by placeholders.
     pub keys: &'a Arc<KeyStore>,
+    /// After how long a silence the connection counts as lost.
+    pub(super) idle_timeout: Duration,
     pub report_progress: &'a dyn Fn(Payload),
     /// Streams bytes to the client before the job ends.
     pub(super) send_bytes: &'a dyn Fn(&[u8]),
@@ -81,8 +83,18 @@ impl JobHandle {
 /// Sending or receiving fails, or the connection times out.
 pub fn serve(
     from: impl Read + Send + 'static,
+    to: impl Write + Send,
+    version: &str,
+    handler: &(dyn Fn(&Job<'_>) -> JobResult + Sync),
+) -> io::Result<()> {
+    serve_with_keys(from, to, version, &Arc::default(), handler)
+}
+
+pub(super) fn serve_with_keys(
+    from: impl Read + Send + 'static,
     mut to: impl Write + Send,
     version: &str,
+    keys: &Arc<KeyStore>,
     handler: &(dyn Fn(&Job<'_>) -> JobResult + Sync),
 ) -> io::Result<()> {
     send(&mut to, &AgentMessage::Hello(hello(version)), &[])?;
@@ -90,7 +102,6 @@ pub fn serve(
     let (to, running, is_over) = (Mutex::new(to), Running::default(), AtomicBool::new(false));
     // A failed send means that the client has gone.
     let reply = |message: &AgentMessage, bytes: &[u8]| send(&mut *locked(&to), message, bytes);
-    let keys = Arc::new(KeyStore::default());
     thread::scope(|scope| {
         let heartbeat = scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) && reply(&AgentMessage::Heartbeat, &[]).is_ok() {
@@ -129,7 +140,7 @@ pub fn serve(
                         more: Some(more_sender),
                     };
                     locked(&running).insert(id, handle);
-                    let (reply, running, keys) = (&reply, &running, &keys);
+                    let (reply, running, idle_timeout) = (&reply, &running, idle_timer.timeout());
                     scope.spawn(move || {
                         let result = run_job(
                             Job {
@@ -139,6 +150,7 @@ pub fn serve(
                                 is_cancelled: &is_cancelled,
                                 more,
                                 keys,
+                                idle_timeout,
                                 report_progress: &|progress| {
                                     drop(reply(&AgentMessage::Progress { id, progress }, &[]));
                                 },

@@ -49,8 +49,16 @@ impl RemoteFileError {
     /// Converts back to an error about a file of `host`.
     pub fn to_error(&self, host: &RemoteHost) -> FileError {
         FileError {
-            action: intern(&self.action),
             path: host.shown(&self.path),
+            ..self.original()
+        }
+    }
+
+    /// Converts back to the error as it was, for one that names its host already.
+    pub fn original(&self) -> FileError {
+        FileError {
+            action: intern(&self.action),
+            path: self.path.clone(),
             source: self.source(),
         }
     }

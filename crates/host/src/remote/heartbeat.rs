@@ -36,6 +36,10 @@ impl IdleTimer {
         (reader, timer)
     }
 
+    pub(super) fn timeout(&self) -> Duration {
+        self.state().idle_timeout
+    }
+
     /// Changes the idle timeout.
     pub(super) fn set_timeout(&self, idle_timeout: Duration) {
         self.state().idle_timeout = idle_timeout;
