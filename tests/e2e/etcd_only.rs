@@ -195,6 +195,17 @@ fn a_restart_and_a_restore_do_not_wait_for_watches_and_lose_no_write() {
     assert!(kills() > after_restart);
     assert_eq!(follow(hosts, &client, "get word"), "word\nfirst\n");
     assert_has(&etcdha(hosts, 0, "status"), "tolerates 1 failure");
+
+    let script = "cd /etc/systemd/system; mkdir -p etcd.service.d
+                  printf '[Unit]\\nOnFailure=alarm.service\\n' >etcd.service.d/alarm.conf
+                  systemctl daemon-reload";
+    for name in NAMES {
+        hosts.host(name).check(&["sh", "-ec", script]).unwrap();
+    }
+    let before = kills();
+    wait_for_watch("third");
+    etcdha(hosts, 0, "member restart --yes");
+    assert_eq!(kills(), before);
     capture(
         hosts
             .operator()

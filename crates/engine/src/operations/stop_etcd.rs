@@ -22,7 +22,7 @@ use crate::poll::Poll;
 const DRAIN: Duration = Duration::from_millis(1200);
 
 /// Longest wait for systemd to send SIGTERM. A unit's own stop commands come first.
-const SIGNAL_DELAY: Duration = Duration::from_secs(1);
+const SIGNAL_DELAY: Duration = Duration::from_secs(10);
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
@@ -43,6 +43,9 @@ pub(super) async fn cut_short(node: &Node, process: &Process, release: Option<&E
 }
 
 /// Runs `stop`, which has systemd begin to stop a unit, and cuts the end of the unit's etcd short.
+///
+/// A killed process makes its unit fail. So a unit that acts on a failure, perhaps by calling somebody
+/// or by rebooting, gets all the time that it takes.
 pub(super) async fn service(
     node: &Node,
     unit: &str,
@@ -52,8 +55,10 @@ pub(super) async fn service(
     let main_pid = property(&node.host, unit, "MainPID")?;
     let mut running = node.processes(ETCD)?.into_iter();
     let process = running.find(|it| main_pid == [it.pid.to_string()]);
+    let acts_on_failure = !property(&node.host, unit, "OnFailure")?.is_empty()
+        || property(&node.host, unit, "FailureAction")? != ["none"];
     stop()?;
-    if let Some(process) = process {
+    if let Some(process) = process.filter(|_| !acts_on_failure) {
         let is_terminating =
             || property(&node.host, unit, "SubState").is_ok_and(|state| state == ["stop-sigterm"]);
         let has_begun = async || {
