@@ -41,19 +41,28 @@ enum Before {
     Silent,
 }
 
-/// Replaces all pods, so that they read their ConfigMap again. It stops at the first new pod that
-/// does not sync, and leaves the others running.
+/// Replaces the pods on all but the spared Nodes, so that they read their ConfigMap again. It stops at
+/// the first new pod that does not sync, and leaves the others running.
 ///
 /// Pods that did not run before, and those of Nodes that do not report, are deleted last and not
 /// waited for. A kubelet that returns replaces its pod then.
 pub(super) async fn restart_kube_proxy(
     access: &ApiAccess,
+    spared_nodes: &[String],
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
     let Some(restart) = Restart::observe(access, progress).await? else {
         return Ok(());
     };
-    let pods = restart.survey().await;
+    let mut pods = restart.survey().await;
+    pods.retain(|(before, pod)| {
+        // This one was seen to use another server after all, or does not say which.
+        *before == Before::Synced
+            || pod
+                .node
+                .as_ref()
+                .is_none_or(|it| !spared_nodes.contains(it))
+    });
     let (running, stopped) = pods.split_at(pods.partition_point(|(it, _)| *it < Before::Stopped));
     for batch in batches(running) {
         try_join_all(batch.iter().map(|(_, pod)| restart.replace(pod))).await?;

@@ -42,7 +42,7 @@ impl Operation for ReplaceAddress {
                 .await?;
         }
         if names_it {
-            restart_kube_proxy(&access, progress).await?;
+            restart_kube_proxy(&access, &[], progress).await?;
         }
         Ok(Outcome::Plain)
     }

@@ -3,7 +3,7 @@
 use etcdha_clients::apiserver::ApiAccess;
 use etcdha_manifest::kubeadm::kube_proxy::end_of_pause;
 use etcdha_model::ApiserverUrl;
-use etcdha_steps::{KubeProxyEdit, Outcome, SetConfigMapServer};
+use etcdha_steps::{KubeProxyEdit, Outcome, ProxyRestart, SetConfigMapServer};
 use serde_json::json;
 
 use super::Operation;
@@ -31,8 +31,12 @@ impl Operation for SetConfigMapServer {
                 found: "another".into(),
             });
         }
-        if self.is_kube_proxy() {
-            restart_kube_proxy(&access, progress).await?;
+        if self.restarts_kube_proxy() {
+            let spared = match &self.restart {
+                ProxyRestart::Except(nodes) => &nodes[..],
+                ProxyRestart::All | ProxyRestart::Later => &[],
+            };
+            restart_kube_proxy(&access, spared, progress).await?;
             finish_restart(self, &access).await?;
         }
         Ok(Outcome::Plain)

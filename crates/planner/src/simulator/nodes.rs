@@ -9,8 +9,8 @@ use etcdha_inventory::nodes::{
 use etcdha_model::kubernetes::ListedNode;
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_steps::{
-    Action, BootstrapKubelet, JoinPart, KUBELET_CONF, PublishFrontend, SetConfigMapServer,
-    SetDrained, SetServer, Step, Target, WriteFile,
+    Action, BootstrapKubelet, JoinPart, KUBELET_CONF, ProxyRestart, PublishFrontend,
+    SetConfigMapServer, SetDrained, SetServer, Step, Target, WriteFile,
 };
 
 use super::{CommandFacts, kubernetes, node_of, services};
@@ -79,7 +79,7 @@ fn set_config_map_server(facts: &mut ClusterNodes, set: &SetConfigMapServer) {
     let maps = facts.config_maps.iter_mut();
     for map in maps.filter(|found| found.map.location()[1] == set.name) {
         map.server = set.to.endpoint();
-        map.is_restart_due = false;
+        map.is_restart_due = set.restart == ProxyRestart::Later;
     }
 }
 

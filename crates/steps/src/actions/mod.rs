@@ -219,7 +219,7 @@ pub use retired_keys::{AddRetiredKeys, DropRetiredKeys};
 pub use revive_service::ReviveService;
 pub use rewrite_encrypted::RewriteEncrypted;
 pub use set_cluster_info_ca::SetClusterInfoCa;
-pub use set_config_map_server::SetConfigMapServer;
+pub use set_config_map_server::{ProxyRestart, SetConfigMapServer};
 pub use set_drained::{SetDrained, verb};
 pub use set_kernel::SetKernel;
 pub use set_kubeadm_state::SetKubeadmState;

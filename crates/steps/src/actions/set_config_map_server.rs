@@ -23,13 +23,33 @@ pub struct SetConfigMapServer {
     pub from: ApiserverUrl,
     /// Its server afterwards. It is the same if only the restart is needed.
     pub to: ApiserverUrl,
+    #[serde(default, skip_serializing_if = "ProxyRestart::is_all")]
+    pub restart: ProxyRestart,
+}
+
+/// Which pods of kube-proxy restart after the change of their ConfigMap.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ProxyRestart {
+    #[default]
+    All,
+    /// None yet. The ConfigMap keeps the mark [`SetConfigMapServer::RESTART_DUE`].
+    Later,
+    /// All but those of these Nodes, which have joined since the change.
+    Except(Vec<String>),
+}
+
+impl ProxyRestart {
+    fn is_all(&self) -> bool {
+        *self == Self::All
+    }
 }
 
 impl fmt::Display for SetConfigMapServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_kube_proxy() && self.from == self.to {
+        if self.restarts_kube_proxy() && self.from == self.to {
             write!(f, "restart kube-proxy")
-        } else if self.is_kube_proxy() {
+        } else if self.restarts_kube_proxy() {
             write!(f, "restart kube-proxy with the endpoint")
         } else {
             write!(f, "put the endpoint into {}", self.name)
@@ -50,6 +70,10 @@ impl SetConfigMapServer {
 
     pub fn is_kube_proxy(&self) -> bool {
         self.name == "kube-proxy"
+    }
+
+    pub fn restarts_kube_proxy(&self) -> bool {
+        self.is_kube_proxy() && self.restart != ProxyRestart::Later
     }
 
     pub fn path(&self) -> String {

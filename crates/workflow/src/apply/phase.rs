@@ -10,7 +10,7 @@ use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_model::RefusalId;
 use etcdha_planner::commands::apply::order::{Work, add_etcd_names};
 use etcdha_planner::commands::apply::stage::Stage;
-use etcdha_planner::commands::apply::{ApplyFacts, components, repair};
+use etcdha_planner::commands::apply::{ApplyFacts, components, proxy_restart, repair};
 use etcdha_planner::simulator::changes_members;
 use etcdha_steps::{Plan, Step};
 use tokio::time::{Instant, sleep};
@@ -174,7 +174,7 @@ impl Predicted for Phase {
                 let plan = Box::pin(etcd_changes::plan(*change, request, access, earlier)).await?;
                 return Ok(self.with_context(plan, access));
             }
-            Work::Add(add) => {
+            Work::Add(add, _) => {
                 let mut add = request.add.with(add.clone());
                 if let Some(nodes) = &self.initial.nodes {
                     add_etcd_names(&mut add.spec, nodes);
@@ -190,13 +190,18 @@ impl Predicted for Phase {
             }
             Work::UseAllMembers => members::Phase::UseAllMembers(request.repoint()),
         };
-        Box::pin(of_members.predict(access, earlier)).await
+        let mut planned = Box::pin(of_members.predict(access, earlier)).await?;
+        // A repair has skipped the phase for the clients.
+        if let (Work::Add(_, Some(restart)), None) = (&self.work, &request.repaired) {
+            proxy_restart::add_to(&mut planned.plan, restart);
+        }
+        Ok(planned)
     }
 
     fn warns_without_steps(&self) -> bool {
         match &self.work {
             Work::Nodes(_) => true,
-            Work::Add(add) => add.existing.in_apply,
+            Work::Add(add, _) => add.existing.in_apply,
             Work::Remove { .. } | Work::UseAllMembers | Work::Turns(_) => false,
         }
     }

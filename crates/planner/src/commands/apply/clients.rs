@@ -6,8 +6,8 @@ use etcdha_inventory::nodes::{ClusterNodes, ConfigMapFacts, NODE_CA, NodeFacts};
 use etcdha_model::request::SetupRequest;
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_steps::{
-    Action, ApiClient, BootstrapKubelet, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer,
-    SetServer, Step, Target, WaitApi, in_batches,
+    Action, ApiClient, BootstrapKubelet, KUBELET_CONF, Kubelet, Plan, ProxyRestart,
+    SetConfigMapServer, SetServer, Step, Target, WaitApi, in_batches,
 };
 
 use super::endpoint::shared_endpoint;
@@ -99,6 +99,7 @@ pub fn set_config_map_server(facts: &ClusterNodes, found: &ConfigMapFacts, to: &
         key,
         from: (&found.server).into(),
         to: to.into(),
+        restart: ProxyRestart::All,
     };
     Step::new(Target::Cluster, Action::SetConfigMapServer(Box::new(step)))
 }

@@ -60,7 +60,7 @@ fn lack(stage: &Stage) -> &'static str {
         Stage::BypassProxy => "a kubelet would send its requests for the API to an HTTP proxy",
         Stage::KubeProxy => "kube-proxy would not work with the front end or the endpoint",
         Stage::Frontend | Stage::OwnApiserver => "a node's front end is missing or outdated",
-        Stage::Clients => "a kubeconfig or a ConfigMap lacks the endpoint or the masters",
+        Stage::Clients { .. } => "a kubeconfig or a ConfigMap lacks the endpoint or the masters",
         Stage::Join => "a host of the file is no node",
         Stage::ControlPlane => "a master of the file has no control plane",
         Stage::Proxy => "a host's proxy differs from frontend.proxy",

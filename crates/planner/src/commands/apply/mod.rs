@@ -40,6 +40,7 @@ mod observed;
 pub mod order;
 pub mod preflight;
 pub mod preparation;
+pub mod proxy_restart;
 pub mod repair;
 pub mod reset;
 pub mod stage;

@@ -24,6 +24,7 @@
 //!     long before the old ones leave.
 //! 12. Hosts join as plain nodes, all in parallel, because a static pod needs a running kubelet.
 //! 13. The members of dead or reinstalled masters are removed, and then the new members are added.
+//!     kube-proxy restarts during etcd's wait between two of them (`proxy_restart.rs`).
 //! 14. kubeadm writes the control plane, whose apiserver needs the local member. Once all three
 //!     components serve, the Node is labelled.
 //! 15. The front end is installed again, so that new masters use their own apiservers.
@@ -53,10 +54,11 @@ use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes, NodeFacts, 
 use etcdha_inventory::{Inventory, Part};
 use etcdha_model::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, Topology};
+use etcdha_steps::Step;
 
 use super::etcd_changes::{self, EtcdChange};
 use super::stage::Stage;
-use super::{ApplyFacts, absent};
+use super::{ApplyFacts, absent, proxy_restart};
 use crate::Options;
 use crate::commands::add::is_restart_due;
 use crate::guards::health::ensure_user_is_accepted;
@@ -70,7 +72,8 @@ pub const NEEDS: [Part; 4] = [Part::Etcd, Part::Setups, Part::StartFiles, Part::
 #[derive(Clone, Debug, PartialEq)]
 pub enum Work {
     Nodes(Stage),
-    Add(AddRequest),
+    /// Adds members. The step, if any, runs while etcd makes the second of them wait.
+    Add(AddRequest, Option<Box<Step>>),
     /// A removal touches the host of an absent node only if that is given.
     Remove {
         who: String,
@@ -119,15 +122,6 @@ pub fn of_apply(
     phases.push(Work::Nodes(Stage::Declare));
     let leaving = absent::taking_effect(spec, facts, view, &request.remove_again)?;
     phases.extend((!leaving.is_empty()).then_some(Work::Nodes(Stage::RecordRemovals(leaving))));
-    phases.extend([
-        Work::Nodes(Stage::DeleteNodes),
-        Work::Nodes(Stage::Configure),
-        Work::Nodes(Stage::BypassProxy),
-        Work::Nodes(Stage::KubeProxy),
-        Work::Nodes(Stage::Frontend),
-        Work::Nodes(Stage::Clients),
-        Work::Nodes(Stage::Join),
-    ]);
     let (dead, healthy) = departures(spec, &facts.absent, view);
     let has_due_restart = is_restart_due(
         view,
@@ -135,6 +129,16 @@ pub fn of_apply(
         request.was_restarting,
     );
     let (growth, restart) = growth(spec, facts, view, &request.add, has_due_restart);
+    let postpones_restart = growth.iter().any(|it| matches!(it, Work::Add(_, Some(_))));
+    phases.extend([
+        Work::Nodes(Stage::DeleteNodes),
+        Work::Nodes(Stage::Configure),
+        Work::Nodes(Stage::BypassProxy),
+        Work::Nodes(Stage::KubeProxy),
+        Work::Nodes(Stage::Frontend),
+        Work::Nodes(Stage::Clients { postpones_restart }),
+        Work::Nodes(Stage::Join),
+    ]);
     phases.extend(dead.into_iter().chain(growth));
     phases.extend([
         Work::Nodes(Stage::ControlPlane),
@@ -173,7 +177,7 @@ pub fn of_etcd_only(
     let (mut phases, healthy) = departures(spec, absent, view);
     let (reinstalled, add) = joining(spec, hosts, view, &request.add);
     phases.extend(reinstalled);
-    phases.extend((!add.names.is_empty()).then_some(Work::Add(add)));
+    phases.extend((!add.names.is_empty()).then_some(Work::Add(add, None)));
     phases.extend(healthy);
     phases.extend(last_phases(request, options, inventory)?);
     Ok(phases)
@@ -282,7 +286,8 @@ fn growth(
         _ if options.existing.no_restart => None,
         Topology::Stacked => {
             let has_all = masters == spec.control_planes().count() && masters > 2;
-            (has_all && (grows || has_due_restart)).then(|| Work::Add(restart(facts, options)))
+            (has_all && (grows || has_due_restart))
+                .then(|| Work::Add(restart(facts, options), None))
         }
         // With a member down, a repoint would be refused, and with it all other phases.
         Topology::External => (grows || view.members.iter().all(MemberView::is_healthy))
@@ -298,8 +303,9 @@ fn growth(
         "decided on the restart of members or apiservers that lack the other members"
     );
     add.existing.no_restart = true;
-    add.existing.restart_follows = matches!(last, Some(Work::Add(_)));
-    phases.extend(grows.then_some(Work::Add(add)));
+    add.existing.restart_follows = matches!(last, Some(Work::Add(..)));
+    let meanwhile = proxy_restart::due(spec, facts).filter(|_| add.names.len() > 1);
+    phases.extend(grows.then_some(Work::Add(add, meanwhile.map(Box::new))));
     (phases, last)
 }
 
@@ -369,7 +375,7 @@ impl Work {
     pub fn needs(&self) -> &'static [SetupPart] {
         match self {
             Self::Nodes(stage) => stage.needs(),
-            Self::Add(_) | Self::Remove { .. } | Self::UseAllMembers | Self::Turns(_) => &[],
+            Self::Add(..) | Self::Remove { .. } | Self::UseAllMembers | Self::Turns(_) => &[],
         }
     }
 }

@@ -45,7 +45,7 @@ pub fn needs(work: &Work) -> bool {
                 )
         }
         // The other kind restarts members that are healthy.
-        Work::Add(add) => !add.existing.in_apply,
+        Work::Add(add, _) => !add.existing.in_apply,
         // The other kind removes an absent node.
         Work::Remove { absent, .. } => absent.is_none(),
         Work::UseAllMembers | Work::Turns(_) => false,

@@ -8,7 +8,7 @@ use etcdha_steps::{Action, Plan, SetDrained, Step, Target};
 
 use super::{
     ApplyFacts, absent, addons, backups, certificates, clients, dns, front_end, http_proxy, join,
-    kube_proxy, preparation, repair, wipe,
+    kube_proxy, preparation, proxy_restart, repair, wipe,
 };
 use crate::Planning;
 use crate::commands::frontend::published;
@@ -27,7 +27,10 @@ pub enum Stage {
     KubeProxy,
     /// Points kubeconfigs and ConfigMaps at the endpoint. It also lists the masters in `cluster-info`, for
     /// workers that are not in the cluster file.
-    Clients,
+    Clients {
+        /// True if kube-proxy restarts later, while etcd grows.
+        postpones_restart: bool,
+    },
     /// Joins hosts as nodes.
     Join,
     /// Starts the control plane on new masters.
@@ -91,7 +94,7 @@ impl Stage {
             | Self::RecordRemovals(_)
             | Self::DeleteNodes
             | Self::KubeProxy
-            | Self::Clients
+            | Self::Clients { .. }
             | Self::Addons
             | Self::RestoreApiservers
             | Self::Drain(_) => &[],
@@ -111,7 +114,7 @@ impl Stage {
             Self::BypassProxy => "extend the kubelets' NO_PROXY",
             Self::KubeProxy => "prepare kube-proxy",
             Self::Frontend => "install the front end",
-            Self::Clients => "let clients use the endpoint",
+            Self::Clients { .. } => "let clients use the endpoint",
             Self::Join => "join the nodes",
             Self::ControlPlane => "start the new control planes",
             Self::OwnApiserver => "let new masters use their own apiservers",
@@ -155,8 +158,11 @@ impl Stage {
             Self::Frontend | Self::OwnApiserver => {
                 front_end::install(spec, nodes()?, setup, Vec::new())?
             }
-            Self::Clients => {
+            Self::Clients { postpones_restart } => {
                 let mut plan = clients::plan(spec, nodes()?);
+                if *postpones_restart {
+                    proxy_restart::postpone(&mut plan.steps);
+                }
                 plan.steps.extend(published::step(spec, nodes()?));
                 plan
             }

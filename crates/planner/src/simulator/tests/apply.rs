@@ -5,13 +5,14 @@ use etcdha_inventory::joining::Joining;
 use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
 use etcdha_inventory::{Fact, Runs};
 use etcdha_model::{EtcdSpec, MemberId, MemberSpec, Refusal, RefusalId, Topology};
-use etcdha_steps::{Action, JoinPart, Plan, Step};
+use etcdha_steps::{Action, JoinPart, Plan, ProxyRestart, Step};
 
 use super::finished::assert_finished;
 use super::membership::commands::plan_request;
 use crate::commands::apply::ApplyFacts;
 use crate::commands::apply::etcd_changes::{EtcdChange, upgrade_announcement, upgrade_to};
 use crate::commands::apply::order::{self, OrderRequest, Work};
+use crate::commands::apply::proxy_restart;
 use crate::commands::apply::stage::Stage;
 use crate::commands::apply::tests::{finished, join, listed, request, stock};
 use crate::commands::release::needs_snapshot;
@@ -73,6 +74,7 @@ struct Run {
     connected: Vec<String>,
     /// The masters whose last component serves.
     serving: Vec<String>,
+    steps: Vec<Step>,
     /// How many more steps it takes before it is killed.
     steps_left: usize,
 }
@@ -84,6 +86,7 @@ impl Run {
             joining,
             connected: Vec::new(),
             serving: Vec::new(),
+            steps: Vec::new(),
             steps_left,
         }
     }
@@ -93,7 +96,13 @@ impl Run {
         for work in phases(&self.observed, true) {
             let plan = match work {
                 Work::Nodes(stage) => stage.plan(&request(), &self.observed),
-                Work::Add(add) => plan_members(&Request::Add(add), &self.observed, &self.joining),
+                Work::Add(add, meanwhile) => {
+                    let mut plan = plan_members(&Request::Add(add), &self.observed, &self.joining);
+                    if let (Ok(plan), Some(restart)) = (&mut plan, meanwhile) {
+                        proxy_restart::add_to(plan, &restart);
+                    }
+                    plan
+                }
                 Work::Remove { who, .. } => plan_members(
                     &Request::Remove(RemoveRequest::new(&who)),
                     &self.observed,
@@ -110,6 +119,7 @@ impl Run {
                 let before = std::mem::take(&mut self.observed);
                 self.observed = before.predict(std::slice::from_ref(&step));
                 self.joining.follow(&step, &mut self.observed.inventory);
+                self.steps.push(step);
             }
         }
         true
@@ -132,6 +142,8 @@ impl Run {
                 self.connected.push(on);
             }
             Action::WaitComponent(_) => self.serving.push(on),
+            // The first phase for the ConfigMap has checked that.
+            Action::SetConfigMapServer(set) if matches!(set.restart, ProxyRestart::Except(_)) => {}
             Action::SetConfigMapServer(_) => {
                 assert_eq!(
                     self.connected.len(),
@@ -269,8 +281,8 @@ fn dead_members_leave_before_new_ones_join_and_healthy_ones_after() {
             Work::Remove { who, absent } => {
                 Some(format!("remove {who}, absent: {}", absent.is_some()))
             }
-            Work::Add(add) if add.existing.in_apply => Some("restart".to_owned()),
-            Work::Add(add) => Some(format!("add {}", add.names[0])),
+            Work::Add(add, _) if add.existing.in_apply => Some("restart".to_owned()),
+            Work::Add(add, _) => Some(format!("add {}", add.names[0])),
             _ => None,
         });
     assert_eq!(
@@ -340,7 +352,7 @@ fn one_run_changes_the_members_and_then_the_release() {
     let etcd = EtcdSpec::for_version("3.5.30".parse().unwrap());
     observed.inventory.declared.as_mut().unwrap().etcd = etcd.clone();
     let all = phases(&observed, false);
-    assert!(all.iter().any(|work| matches!(work, Work::Add(_))));
+    assert!(all.iter().any(|work| matches!(work, Work::Add(..))));
     let [release, settings] = [EtcdChange::Release, EtcdChange::Settings].map(Work::Turns);
     assert!(all.ends_with(&[release, settings, Work::Nodes(Stage::Schedule)]));
 
@@ -364,4 +376,23 @@ fn one_run_changes_the_members_and_then_the_release() {
         announce(&too_far, &growth.steps).unwrap_err().id,
         RefusalId::VersionMismatch
     );
+}
+
+#[test]
+fn kube_proxy_restarts_while_etcd_makes_the_third_member_wait() {
+    let mut run = Run::new(cluster(stock(), &[(1, true)]), free_hosts(), usize::MAX);
+    assert!(run.finishes());
+    let names = run.steps.iter().filter_map(|step| match &step.action {
+        Action::SetConfigMapServer(set) if set.is_kube_proxy() => {
+            Some(format!("{:?}", set.restart))
+        }
+        Action::KubeadmJoin(join) if join.part == JoinPart::Node => {
+            Some(format!("join {}", step.on))
+        }
+        Action::WaitStarted(_) => Some(format!("start {}", step.on)),
+        Action::Promote(_) => Some(format!("promote {}", step.on)),
+        _ => None,
+    });
+    let expected = r#"Later, join m2, start m2, Except(["m2"]), promote m2, start m3, promote m3"#;
+    assert_eq!(Vec::from_iter(names).join(", "), expected);
 }
