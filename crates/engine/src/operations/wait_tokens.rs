@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::{key_id_of, mounted_tokens};
-use etcdha_host::files;
+use etcdha_host::{files, probe};
 use etcdha_manifest::kubeadm::component::flag_values;
 use etcdha_model::some_of;
 use etcdha_steps::{Outcome, WaitTokens};
@@ -21,9 +21,6 @@ use crate::poll::Poll;
 
 /// client-go reads its token again after this time.
 const READ_INTERVAL: Duration = Duration::from_secs(60);
-
-/// A kubelet replaces all tokens within about this time after its start.
-const REFRESH_TIME: Duration = Duration::from_secs(15);
 
 /// A token's header is shorter, and its signature begins later.
 const HEADER_LENGTH: usize = 200;
@@ -42,19 +39,18 @@ impl Operation for WaitTokens {
         let flags = flag_values(kubelet.argv.iter().skip(1).map(String::as_str));
         let root = flags.get("root-dir").and_then(|values| values.last());
         let root = Path::new(root.map_or("/var/lib/kubelet", String::as_str));
-        let age = Duration::from_secs(kubelet.age_seconds.unwrap_or_default());
-        let mut pause = (REFRESH_TIME + READ_INTERVAL)
-            .saturating_sub(age)
-            .min(READ_INTERVAL);
         let check = async || {
             let tokens = match mounted_tokens(&access, &self.node).await {
                 Ok(tokens) => tokens,
                 Err(error) => return Ok(Err(error_chain(&error))),
             };
-            let mut outdated = Vec::new();
+            let (mut outdated, mut last_written) = (Vec::new(), None);
             for token in &tokens {
-                match files::read_part(node.path(root.join(&token.path)), 0, HEADER_LENGTH) {
-                    Ok(header) if key_id_of(&header).as_ref() == Some(&self.key_id) => {}
+                let path = root.join(&token.path);
+                match files::read_part(node.path(&path), 0, HEADER_LENGTH) {
+                    Ok(header) if key_id_of(&header).as_ref() == Some(&self.key_id) => {
+                        last_written = last_written.max(node.modified(&path)?);
+                    }
                     Ok(_) => outdated.push(token.pod.as_str()),
                     // No container of the pod mounts it.
                     Err(error) if error.source.kind() == ErrorKind::NotFound => {}
@@ -62,9 +58,8 @@ impl Operation for WaitTokens {
                 }
             }
             if outdated.is_empty() {
-                return Ok(Ok(!tokens.is_empty()));
+                return Ok(Ok(last_written));
             }
-            pause = READ_INTERVAL;
             Ok(Err(format!(
                 "these pods have old ones, and would be locked out: {}",
                 some_of(outdated)
@@ -72,7 +67,9 @@ impl Operation for WaitTokens {
         };
         let poll =
             Poll::for_seconds(self.deadline_seconds, Duration::from_secs(1)).reporting(progress);
-        if poll.until(format!("new tokens on {on}"), check).await? {
+        if let Some(written) = poll.until(format!("new tokens on {on}"), check).await? {
+            let age = probe::clock(&node.host)?.now().duration_since(written);
+            let pause = READ_INTERVAL.saturating_sub(age.unwrap_or_default());
             progress(Progress::note(format!(
                 "the pods get {} s to read them",
                 pause.as_secs()

@@ -162,13 +162,24 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// The API's clients, master by master, and then the other nodes in batches: a kubelet that
-    /// restarts reports its pods as not ready for a moment.
+    /// Restarts the API's clients. The kubelets come first, because their pods need a minute to read new
+    /// tokens.
     pub(super) fn restart_clients(&mut self) {
+        self.on_each_node(|draft, node| draft.client_restarts(node, &[KUBELET]));
+        self.on_each_node(|draft, node| {
+            let mut steps = draft.client_restarts(node, &[CONTROLLER_MANAGER, SCHEDULER]);
+            steps.extend(draft.other_pod_restarts(|on| on == node, false));
+            steps
+        });
+    }
+
+    /// Adds steps master by master, and then for the other nodes in batches: a kubelet that restarts
+    /// reports its pods as not ready for a moment.
+    fn on_each_node(&mut self, steps_of: impl Fn(&mut Self, &NodeName) -> Vec<Step>) {
         let spec = self.request.spec;
         let mut others = Vec::new();
         for member in &spec.members {
-            let steps = self.client_restarts(&member.name);
+            let steps = steps_of(self, &member.name);
             if spec.control_planes().any(|master| master == member) {
                 self.plan.steps.extend(steps);
             } else {
@@ -178,17 +189,16 @@ impl Draft<'_> {
         self.plan.steps.extend(in_batches(others));
     }
 
-    fn client_restarts(&mut self, node: &NodeName) -> Vec<Step> {
-        let (mut steps, mut waits) = (Vec::new(), Vec::new());
-        for name in [CONTROLLER_MANAGER, SCHEDULER, KUBELET] {
+    fn client_restarts(&mut self, node: &NodeName, programs: &[&'static str]) -> Vec<Step> {
+        let (mut restarts, mut waits) = (Vec::new(), Vec::new());
+        for name in programs {
             if let Some(restart) = self.restart(node, name, false) {
-                steps.push(Step::new(node, restart));
+                restarts.push(restart);
                 waits.extend(self.wait_for(node, name));
             }
         }
-        steps.extend(self.other_pod_restarts(|on| on == node, false));
-        steps.extend(waits.into_iter().map(|action| Step::new(node, action)));
-        steps
+        let actions = restarts.into_iter().chain(waits);
+        actions.map(|action| Step::new(node, action)).collect()
     }
 
     /// Everything on these nodes at once, for they serve nobody. A kubelet must run for its pods to
