@@ -184,6 +184,8 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
     ensure_unlocked(&session.run, &scope, args.change)?;
 
     block_on(async {
+        let has_result = !args.change.dry_run;
+        let observation = has_result.then(|| apply::observe_plan_and_result(&request.spec));
         let planned = checking(
             "checking the cluster and the hosts",
             output,
@@ -192,6 +194,8 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         .await;
         let planned = planned.map_err(etcd::observe_error)?;
         let (spec, plan) = (planned.spec.clone(), planned.plan.clone());
+        // What was read stays true only if nothing is asked or changed.
+        let unchanged = observation.filter(|_| plan.is_empty());
         let change = Change::new(plan.clone(), args.change, session, scope)
             .shown_by_phase()
             .with_targets(Vec::new());
@@ -207,7 +211,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             Changed::Nothing => None,
             Changed::Applied(finished) => Some(finished.receipt),
         };
-        let observation = apply::observe_result(&spec);
+        let observation = unchanged.unwrap_or_else(|| apply::observe_result(&spec));
         super::snapshot::remember_keys(&spec, session);
         let access = access()?;
         let (verdict, mut warnings) = tokio::join!(

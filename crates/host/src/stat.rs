@@ -139,14 +139,18 @@ pub fn is_empty_file(path: impl Into<HostPath>) -> Result<bool, FileError> {
 /// # Errors
 /// As [`exists`].
 pub fn has_content(path: impl Into<HostPath>) -> Result<bool, FileError> {
-    let path = path.into();
-    Ok(is_file(&path)? && !is_empty_file(&path)?)
+    let found = found(&path.into())?;
+    Ok(found.is_some_and(|found| found.kind == FileKind::File && found.size > 0))
 }
 
 fn kind(path: &HostPath) -> Result<Option<FileKind>, FileError> {
+    Ok(found(path)?.map(|found| found.kind))
+}
+
+fn found(path: &HostPath) -> Result<Option<FileStat>, FileError> {
     match at(path) {
         // Nothing exists below a regular file.
         Err(error) if error.source.kind() == ErrorKind::NotADirectory => Ok(None),
-        found => Ok(found?.map(|found| found.kind)),
+        found => found,
     }
 }

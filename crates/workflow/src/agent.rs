@@ -11,9 +11,9 @@ use etcdha_host::remote::{self, survey};
 use etcdha_model::ClusterSpec;
 
 use crate::hosts::identity;
-use crate::hosts::survey::Survey;
+use crate::hosts::survey::{Reader, Survey};
 use crate::ssh::{MARKER, SERVES};
-use crate::{Cluster, apply, collect};
+use crate::{Cluster, apply, cert_lifetime, collect, snapshot};
 
 /// Serves requests on stdin and stdout until the client ends.
 ///
@@ -51,8 +51,12 @@ fn read_ahead(hosts: Hosts, name: &str, (file, survey): (String, Survey)) {
         return;
     };
     thread::scope(|scope| {
-        if survey.plans_apply {
-            scope.spawn(|| apply::read_ahead(&spec, member));
+        for reader in &survey.readers {
+            scope.spawn(|| match *reader {
+                Reader::Apply => apply::read_ahead(&spec, member),
+                Reader::BackupFiles => snapshot::files::read_ahead(&spec),
+                Reader::Renewal => drop(cert_lifetime::read_ahead(&spec, member)),
+            });
         }
         collect::read_ahead(&spec, member, &survey);
     });

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::HostPath;
+use etcdha_inventory::Part;
 use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
 use etcdha_pki::check::{Finding, Location, Rule, Severity, WARN_DAYS};
@@ -17,6 +18,7 @@ use etcdha_workflow::certs::check_running;
 use etcdha_workflow::certs::inventory::read_certificate_files;
 use etcdha_workflow::collect::collect_retired_cas;
 use etcdha_workflow::hosts::files_in_use::with_files_in_use;
+use etcdha_workflow::hosts::survey::Survey;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -261,6 +263,7 @@ fn check(
         let cluster = load_or_read_host(session, ThisHost::AnyMember).map_err(|error| {
             error.fix(format!("or name a directory: {}", Query::CheckDirectory))
         })?;
+        let _observation = Survey::of(&[Part::Certificates, Part::Rotation]).begin(&cluster);
         let cluster = with_files_in_use(cluster.for_inspection());
         let only = args.node.as_ref().map(|node| member(&cluster, node));
         let only = only.transpose()?;

@@ -21,7 +21,7 @@ use etcdha_workflow::Cluster;
 use etcdha_workflow::Logins;
 use etcdha_workflow::collect::{Collection, Purpose, Sources, collect_while};
 use etcdha_workflow::hosts::etcd_access::cluster_access;
-use etcdha_workflow::hosts::survey::Survey;
+use etcdha_workflow::hosts::survey::{Reader, Survey};
 use serde::Serialize;
 
 use self::fix::FixArgs;
@@ -134,7 +134,7 @@ impl ExamineArgs {
         let survey = Survey {
             parts: Examination::needs(),
             drill_metrics: Some(drill_metrics.clone()),
-            plans_apply: slow_probes,
+            readers: Vec::from_iter(slow_probes.then_some(Reader::Apply)),
         };
         let _observation = survey.begin_on_all_hosts(&spec);
         let request = etcd::request(&self.etcd, Some(&spec))?;

@@ -16,6 +16,7 @@ mod pack_args;
 mod periods;
 mod prune;
 pub(super) mod save;
+mod save_report;
 mod schedule;
 pub(super) mod selection;
 pub(super) mod source;
@@ -36,7 +37,8 @@ use etcdha_workflow::Refusal;
 pub(super) use known_keys::remember_keys;
 pub(super) use moment_args::TypedMoment;
 
-pub(super) use save::{SavedReport, save_unreported};
+pub(super) use save::save_unreported;
+pub(super) use save_report::SavedReport;
 use selection::Purpose;
 use source::SourceArgs;
 

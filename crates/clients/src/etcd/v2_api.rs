@@ -3,6 +3,7 @@
 use etcdha_host::http::request::{HttpTls, get};
 use etcdha_model::ClientUrl;
 use etcdha_model::etcd::V2Contents;
+use futures_util::future::join_all;
 use serde::Deserialize;
 
 use super::access::ClusterAccess;
@@ -20,16 +21,15 @@ struct ListedKey {
     nodes: Vec<ListedKey>,
 }
 
-/// Asks these members in turn, since the API may be switched on for only one of them. Returns
+/// Asks all these members, since the API may be switched on for only one of them. Returns
 /// `None` if none of them shows a key, which does not prove that there is none.
 pub async fn v2_contents(members: &[ClientUrl], access: &ClusterAccess) -> Option<V2Contents> {
     let tls = access.tls.as_ref().map(HttpTls::from);
     let timeout = access.timeout;
-    for member in members {
-        let path = "/v2/keys/?sorted=true";
-        let Ok(response) = get(&access.hosts, &member.0, path, tls.as_ref(), timeout).await else {
-            continue;
-        };
+    let path = "/v2/keys/?sorted=true";
+    let asked = members.iter();
+    let asked = asked.map(|member| get(&access.hosts, &member.0, path, tls.as_ref(), timeout));
+    for response in join_all(asked).await.into_iter().flatten() {
         if response.status == 401 {
             return Some(V2Contents::Protected);
         }

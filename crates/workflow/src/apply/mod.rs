@@ -70,7 +70,7 @@ pub use first_request::first_request;
 pub use named_files::read_inputs;
 use survey::observation;
 pub(crate) use survey::read_ahead;
-pub use verify::{Verdict, dependents, observe_result, verify};
+pub use verify::{Verdict, dependents, observe_plan_and_result, observe_result, verify};
 
 /// The parameters of `apply`.
 #[derive(Clone, Debug)]

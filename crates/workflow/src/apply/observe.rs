@@ -188,10 +188,18 @@ async fn config_maps(
 ) -> Result<(Vec<ConfigMapFacts>, KubeProxyFacts), ApiError> {
     let mut found = Vec::new();
     let mut kube_proxy = KubeProxyFacts::default();
-    for map in [ConfigMap::ClusterInfo, ConfigMap::KubeProxy] {
+    let read = async |map: ConfigMap| {
         let [namespace, name, key] = map.location();
         let path = config_map_path(namespace, name);
         let object = access.object(&path).await?.unwrap_or_default();
+        Ok::<_, ApiError>((map, path, key, object))
+    };
+    let (cluster_info, of_kube_proxy, mut daemon_set) = tokio::try_join!(
+        read(ConfigMap::ClusterInfo),
+        read(ConfigMap::KubeProxy),
+        access.object(KubeProxyEdit::DAEMON_SET),
+    )?;
+    for (map, path, key, object) in [cluster_info, of_kube_proxy] {
         let Some(text) = object["data"][key].as_str() else {
             continue;
         };
@@ -206,10 +214,9 @@ async fn config_maps(
             is_restart_due: !marker.is_null(),
         });
         if map == ConfigMap::KubeProxy {
-            let daemon_set = access.object(KubeProxyEdit::DAEMON_SET).await?;
             kube_proxy = KubeProxyFacts {
                 config_map: object,
-                daemon_set: daemon_set.unwrap_or_default(),
+                daemon_set: daemon_set.take().unwrap_or_default(),
             };
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::Context;
+use etcdha_host::Observation;
 use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_model::RefusalId;
@@ -147,6 +148,10 @@ impl phases::Phase for Phase {
             Work::Nodes(Stage::Schedule) => self.request.spec.backup.is_some(),
             _ => true,
         }
+    }
+
+    fn observation(&self) -> Option<Arc<Observation>> {
+        matches!(self.work, Work::Nodes(_)).then(|| observation(&self.request.spec))
     }
 
     fn changes_hosts(&self) -> bool {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use etcdha_host::Observation;
 use etcdha_inventory::Part;
+use etcdha_inventory::node_setup::BackupJobs;
 use etcdha_inventory::nodes::is_node;
 use etcdha_model::MemberSpec;
 use etcdha_planner::commands::apply::order;
@@ -15,20 +16,16 @@ use etcdha_steps::KubeadmInit;
 use super::observe::{etcd_hosts, observe_node};
 use crate::Cluster;
 use crate::frontend::{install, proxy};
-use crate::hosts::survey::Survey;
+use crate::hosts::survey::{Reader, Survey};
+use crate::snapshot::schedule::add_leftovers;
 
 pub(super) fn observation(spec: &Cluster) -> Arc<Observation> {
-    let survey = Survey {
-        plans_apply: true,
-        ..Survey::of(
-            &[
-                &order::NEEDS[..],
-                &[Part::Apiservers, Part::Runs, Part::Schedules],
-            ]
-            .concat(),
-        )
-    };
-    survey.begin(spec)
+    for_plan().begin_on_all_hosts(spec)
+}
+
+pub(super) fn for_plan() -> Survey {
+    let more = [Part::Apiservers, Part::Runs, Part::Schedules];
+    Survey::of(&[&order::NEEDS[..], &more].concat()).with(Reader::Apply)
 }
 
 /// Makes the reads that a plan needs on a host, besides those of the collector.
@@ -37,6 +34,7 @@ pub(crate) fn read_ahead(spec: &Cluster, member: &MemberSpec) {
     if !member.is_worker() {
         let _ = etcd_hosts(spec, &[member]);
         let _ = node.read(Path::new(KubeadmInit::UNFINISHED));
+        let _ = add_leftovers(&mut BackupJobs::default(), spec, &[]);
     }
     if !is_node(member) {
         return;

@@ -18,7 +18,7 @@ use etcdha_planner::findings::{Finding, FindingId};
 use etcdha_steps::Plan;
 use tokio::time::{Instant, sleep};
 
-use super::{observe, preflight};
+use super::{observe, preflight, survey};
 use crate::Cluster;
 use crate::collect::control_plane::pinned_workloads;
 use crate::collect::{Purpose, Sources, collect};
@@ -45,7 +45,15 @@ const PARTS: [Part; 7] = [
 
 /// Begins an observation in which [`verify`] and [`dependents`] share their reads and connections.
 pub fn observe_result(spec: &Cluster) -> Arc<Observation> {
-    Survey::of(&PARTS).begin(spec)
+    Survey::of(&[&PARTS[..], &[Part::Schedules]].concat()).begin_on_all_hosts(spec)
+}
+
+/// Begins an observation for the plan, which also serves [`verify`] if there is nothing to do.
+pub fn observe_plan_and_result(spec: &Cluster) -> Arc<Observation> {
+    let mut survey = survey::for_plan();
+    let more = PARTS.into_iter().filter(|it| !survey.parts.contains(it));
+    survey.parts.extend(Vec::from_iter(more));
+    survey.begin_on_all_hosts(spec)
 }
 
 /// The state in which `apply` leaves the cluster.

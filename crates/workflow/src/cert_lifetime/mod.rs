@@ -35,6 +35,7 @@ use crate::run::Run;
 use crate::{Cluster, ObserveError};
 
 pub use observe::observe;
+pub(crate) use observe::read_ahead;
 
 /// Returns an inventory from the time of `found`, without the members.
 fn inventory_of(request: &RollingRequest, found: &CertificateUse) -> Inventory {

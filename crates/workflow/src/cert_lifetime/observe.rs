@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use etcdha_host::Observation;
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
 use etcdha_host::{parallel_map, probe, stat, systemd};
+use etcdha_inventory::Part;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::certificate_files::{
     APISERVER, CertificateFiles, CertificateUse, ETCD, KUBELET, Program,
@@ -24,18 +26,40 @@ use crate::certs::inventory::read_certificate_files;
 use crate::certs::issuing::{lifetime, load_authority};
 use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::hosts::etcd_setup::{find_process, read_setup};
+use crate::hosts::files_in_use::with_files_in_use;
 use crate::hosts::identity;
 use crate::hosts::static_pods::StaticPods;
+use crate::hosts::survey::{Reader, Survey};
 use crate::{Cluster, ObserveError};
 
 /// How exactly the start of a process can be compared with the time of a file.
 const START_PRECISION: SignedDuration = SignedDuration::from_secs(3);
+
+/// Begins an observation for the plan of a renewal or a rotation.
+pub(super) fn observation(spec: &Cluster) -> Arc<Observation> {
+    let survey = Survey::of(&[Part::Etcd, Part::Certificates, Part::Rotation, Part::Runs]);
+    survey.with(Reader::Renewal).begin_on_all_hosts(spec)
+}
+
+/// Makes the reads of [`observe`] in a survey.
+pub(crate) fn read_ahead(spec: &Cluster, member: &MemberSpec) -> Result<(), ObserveError> {
+    let spec = &with_files_in_use(spec.clone());
+    let mut found = CertificateUse {
+        stored: read_certificate_files(spec)?,
+        ..CertificateUse::default()
+    };
+    for (name, program) in programs(spec, member, &found.stored, SignedDuration::ZERO)? {
+        found.programs.insert((member.name.clone(), name), program);
+    }
+    Ok(load_authorities(&mut found, spec, &[member], None)?)
+}
 
 /// Observes all nodes that can be reached.
 ///
 /// # Errors
 /// A file can't be read, or a host is another one.
 pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<CertificateUse, ObserveError> {
+    let _observation = observation(spec);
     // A host that is down is left out, but one that is another machine is a mistake in the file.
     let answer = parallel_map(&spec.members, |it| {
         spec.node(it).host.login_error().is_none()

@@ -17,6 +17,7 @@ use crate::certs::rotation_file::rotation_fact;
 use crate::hosts::survey::Survey;
 use crate::hosts::{applied, etcd_access};
 use crate::node::check::{SlowProbes, check_with};
+use crate::snapshot::known_keys;
 use crate::snapshot::schedule::find_installed;
 
 pub(crate) fn read_ahead(spec: &Cluster, member: &MemberSpec, survey: &Survey) {
@@ -47,7 +48,10 @@ fn read_part(spec: &Cluster, member: &MemberSpec, part: Part) {
         Part::Health => drop(health::read_ahead(spec, member)),
         Part::Lint => health::lint_ahead(spec, member),
         Part::Certificates => drop(certificates::read_ahead(spec, member)),
-        Part::Schedules if !member.is_worker() => drop(find_installed(&node)),
+        Part::Schedules if !member.is_worker() => {
+            drop(find_installed(&node));
+            known_keys::read_ahead(spec);
+        }
         Part::Rotation => drop(rotation_fact(spec)),
         Part::Runs => drop(applied::read(spec)),
         Part::HostCheck => {

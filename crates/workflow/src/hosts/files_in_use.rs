@@ -3,6 +3,7 @@
 use etcdha_host::files::FileError;
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::Part;
 use etcdha_inventory::certificate_files::APISERVER;
 use etcdha_inventory::needed_files::NeededFiles;
 use etcdha_model::{MemberSpec, PairFiles, Role};
@@ -14,11 +15,13 @@ use super::etcd_setup::read_setup;
 use super::identity;
 use super::static_pods::StaticPods;
 use crate::Cluster;
+use crate::hosts::survey::Survey;
 
 /// Returns the cluster with the files that its members' manifests and units name. A host that can't
 /// be read keeps the declared ones; whoever goes on to use it gets the error.
 #[must_use]
 pub fn with_files_in_use(mut spec: Cluster) -> Cluster {
+    let _observation = Survey::of(&[Part::Setups]).begin(&spec);
     let read = |member: &MemberSpec| {
         let node = member
             .roles

@@ -18,17 +18,33 @@ pub struct Survey {
     pub parts: Vec<Part>,
     /// The file to which drills write their metrics.
     pub drill_metrics: Option<PathBuf>,
-    /// True if the command also plans as `apply` does.
-    pub plans_apply: bool,
+    pub readers: Vec<Reader>,
+}
+
+/// Code that reads the hosts besides the collector.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Reader {
+    /// The plan of `apply`, which includes that of the front end.
+    Apply,
+    /// The list of the files for a rebuild.
+    BackupFiles,
+    /// The plans that renew certificates or replace keys.
+    Renewal,
 }
 
 impl Survey {
     /// A survey always includes the check of the host's identity.
-    pub(crate) fn of(parts: &[Part]) -> Self {
+    pub fn of(parts: &[Part]) -> Self {
         Self {
             parts: parts.to_vec(),
             ..Self::default()
         }
+    }
+
+    #[must_use]
+    pub fn with(mut self, reader: Reader) -> Self {
+        self.readers.push(reader);
+        self
     }
 
     /// Begins an observation, or joins the one that is under way.

@@ -9,6 +9,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::check::{CgroupFacts, CheckedHost, Roles, evaluate, facts, listeners};
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{Host, join, parallel_map, stat};
+use etcdha_inventory::Part;
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
 use etcdha_model::host::{Finding, Rule};
 use etcdha_model::request::WorkflowRequest;
@@ -17,6 +18,7 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Ro
 use super::{cgroups, swap};
 use crate::hosts::files::if_readable;
 use crate::hosts::identity;
+use crate::hosts::survey::Survey;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// A host that takes longer to resolve a node's name is better off with a line in `/etc/hosts`, so
@@ -108,6 +110,7 @@ impl SlowProbes {
 /// # Errors
 /// As `observe_hosts`.
 pub fn check(spec: &Cluster, only: &[NodeName]) -> Result<NodeCheckReport, NodeCheckError> {
+    let _observation = Survey::of(&[Part::HostCheck]).begin(spec);
     let mut report = check_with(spec, only, SlowProbes::NamesAndDisk)?;
     // `apply` and `member add` supply etcd or refuse, so only this report needs these findings.
     let checked = report.nodes.iter().filter_map(|it| spec.member(&it.name));
@@ -219,6 +222,7 @@ pub(crate) fn observe_hosts(
     only: &[NodeName],
     probes: SlowProbes,
 ) -> Result<HostObservations, NodeCheckError> {
+    let _observation = Survey::of(&[Part::HostCheck]).begin(spec);
     let is_selected = |member: &&MemberSpec| only.is_empty() || only.contains(&member.name);
     let (mut observations, mut to_probe) = (HostObservations::default(), Vec::new());
     let selected = spec.members.iter().filter(is_selected);

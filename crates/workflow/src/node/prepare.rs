@@ -6,6 +6,7 @@ use std::path::Path;
 use etcdha_host::node::Node;
 use etcdha_host::node::check::{CheckedHost, evaluate};
 use etcdha_host::{parallel_map, stat};
+use etcdha_inventory::Part;
 use etcdha_inventory::node_setup::{FSTAB, HostToPrepare, KernelState, ResolvedName};
 use etcdha_model::host::{MODULES_FILE, Rule, SETTINGS_FILE};
 use etcdha_model::{NodeName, RefusalId};
@@ -13,6 +14,7 @@ use etcdha_planner::frontend_files::HOSTS;
 
 use super::check::{HostObservations, NodeCheckError, SlowProbes, observe_hosts};
 use crate::hosts::files::operator_node;
+use crate::hosts::survey::Survey;
 use crate::{Cluster, Refusal};
 
 /// Observes the hosts in `only`, or all if that is empty.
@@ -20,6 +22,7 @@ use crate::{Cluster, Refusal};
 /// # Errors
 /// As `observe_hosts`; refusal `host-files-only`.
 pub fn observe(spec: &Cluster, only: &[NodeName]) -> Result<Vec<HostToPrepare>, NodeCheckError> {
+    let _observation = Survey::of(&[Part::HostCheck]).begin(spec);
     let HostObservations {
         checked,
         not_checked,

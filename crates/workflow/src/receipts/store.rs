@@ -100,8 +100,11 @@ pub(crate) fn names(hosts: &Hosts, directory: &Path) -> Vec<String> {
 ///
 /// # Errors
 /// The directory can't be read or written.
-pub fn fetch(hosts: &Hosts, directory: &Path, newest: usize) -> Result<Vec<PathBuf>, ReceiptError> {
-    let remote = on_hosts(hosts);
+pub fn fetch(
+    remote: Vec<(HostPath, Digests)>,
+    directory: &Path,
+    newest: usize,
+) -> Result<Vec<PathBuf>, ReceiptError> {
     if remote.is_empty() {
         return Ok(Vec::new());
     }

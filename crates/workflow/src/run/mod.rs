@@ -204,7 +204,8 @@ impl Run {
     }
 
     fn fetch_newest_receipts(&self, count: usize) -> Result<(), ReceiptError> {
-        let written = store::fetch(&self.hosts(), &self.receipts(), count)?;
+        let on_hosts = locked(&self.baseline).on_hosts().to_vec();
+        let written = store::fetch(on_hosts, &self.receipts(), count)?;
         locked(&self.baseline).accept(&written);
         Ok(())
     }

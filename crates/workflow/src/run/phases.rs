@@ -8,8 +8,11 @@
 //! the run has changed nothing. A warning that only the new plan has is printed before its phase
 //! begins, so that a later failure can't hide it. A rollback stays within its phase.
 
+use std::sync::Arc;
+
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess};
 use etcdha_engine::{Context, Events};
+use etcdha_host::Observation;
 use etcdha_steps::{Outcome, Plan, Step};
 
 use super::{ActiveRun, RunError};
@@ -32,6 +35,12 @@ pub trait Phase {
     /// phase that is predicted to be empty is skipped.
     fn may_gain_work(&self) -> bool {
         true
+    }
+
+    /// Begins the observation in which it is planned again, or joins the one under way. Phases that have
+    /// one share it until one of them has work.
+    fn observation(&self) -> Option<Arc<Observation>> {
+        None
     }
 
     /// Returns false if it only checks, so that the plans of later phases stay valid.
@@ -101,7 +110,7 @@ impl<P: Phase> Phases<P> {
     ) -> Result<(ActiveRun<'r>, Vec<PhaseResult<P::Summary>>), RunError> {
         let mut results = Vec::new();
         let mut is_outdated = self.are_predictions;
-        let mut phases = self.planned.into_iter();
+        let (mut phases, mut observation) = (self.planned.into_iter(), None);
         while let Some((phase, mut planned)) = phases.next() {
             if planned.plan.is_empty() && !phase.may_gain_work() {
                 results.push(planned.unchanged());
@@ -113,8 +122,11 @@ impl<P: Phase> Phases<P> {
                     phase = planned.plan.headline,
                     "planning the phase again, because the hosts have changed"
                 );
+                observation = phase.observation();
                 (run, planned) = run.plan_next(Box::pin(phase.plan_now(shared))).await?;
             }
+            let has_work = !planned.plan.is_empty();
+            observation.take_if(|_| has_work);
             for warning in planned.plan.warnings().filter(|it| !shown.contains(it)) {
                 events.late_warning(warning);
             }
@@ -123,7 +135,10 @@ impl<P: Phase> Phases<P> {
                 .iter()
                 .flat_map(|(_, later)| &later.plan.steps);
             let later = later.chain(last).cloned().collect();
-            let probe = planned.serving.map(AvailabilityProbe::start);
+            let probe = planned
+                .serving
+                .filter(|_| has_work)
+                .map(AvailabilityProbe::start);
             let outcomes = run
                 .apply(planned.plan, later, planned.context, events)
                 .await?;

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::{locked, machine};
+use etcdha_inventory::Part;
 use etcdha_inventory::applied::{AppliedFile, AppliedState, Author};
 use etcdha_model::{ClusterSpec, Section};
 use etcdha_planner::guards::applied as rules;
@@ -15,6 +16,7 @@ use jiff::Timestamp;
 
 use super::Run;
 use crate::hosts::applied;
+use crate::hosts::survey::Survey;
 use crate::snapshot::known_keys::KeyMemory;
 use crate::snapshot::schedule::installed_recipients;
 use crate::{Cluster, Refusal};
@@ -155,6 +157,7 @@ impl Run {
 
 /// Changes the record, and gives it to the hosts that lack it, such as those that have just joined.
 fn update(spec: &Cluster, change: impl FnOnce(&mut AppliedState, &Author)) {
+    let _observation = Survey::of(&[Part::Runs]).begin(spec);
     let before = applied::read(spec);
     let mut state = before.clone();
     change(&mut state, &author());

@@ -44,8 +44,12 @@ pub(super) fn find(
             copies.entry(name).or_default().insert("", path);
         }
     }
+    let own = etcdha_host::records::digests(local).unwrap_or_default();
     for (directory, digests) in on_hosts {
-        for (name, digest) in digests {
+        for (name, digest) in digests
+            .iter()
+            .filter(|(name, it)| own.get(*name) != Some(it))
+        {
             let versions = copies.entry(name.clone()).or_default();
             versions.insert(digest, directory.join(name));
         }

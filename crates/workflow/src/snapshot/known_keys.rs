@@ -12,6 +12,7 @@ use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, parallel_map};
+use etcdha_inventory::Part;
 use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, KnownKeys, key_id};
 use etcdha_manifest::snapshot_job::STATUS_DIR;
 use etcdha_model::request::Key;
@@ -23,6 +24,7 @@ use etcdha_steps::{Action, Plan, RecordPart, RecordRotation, StorePart};
 use crate::Cluster;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::identity;
+use crate::hosts::survey::Survey;
 
 type Keys = BTreeMap<String, BTreeSet<String>>;
 
@@ -80,6 +82,7 @@ impl KeyMemory {
 
     fn update_with(&self, spec: &Cluster, coming: Keys) -> Result<(), FileError> {
         let before = self.read()?;
+        let _observation = Survey::of(&[Part::Schedules]).begin(spec);
         let (mut known, mut keys) = (before.clone(), keys_of(spec, spec.all_but_workers()));
         for (signer, more) in coming {
             keys.entry(signer).or_default().extend(more);
@@ -97,6 +100,12 @@ impl KeyMemory {
     fn error(&self, action: &'static str, error: serde_json::Error) -> FileError {
         HostPath::from(&self.0).error(action, io::Error::other(error))
     }
+}
+
+/// Makes the reads of [`KeyMemory::update`] in a survey.
+pub(crate) fn read_ahead(spec: &Cluster) {
+    keys_of(spec, spec.all_but_workers());
+    do_jobs_sign(spec);
 }
 
 /// Returns the purpose and the certificate of the CA that a step brings.

@@ -156,6 +156,7 @@ impl Sources {
     async fn collect(&self) -> Result<(Inventory, RotationFacts, CertificateUse), ObserveError> {
         let (spec, access) = (&self.request.spec, self.access.borrow().clone());
         let members = Box::pin(maintenance::observe(&self.request, &access)).await;
+        let _observation = observe::observation(spec);
         let found = observe(spec, self.passphrase())?;
         let certificates = with_kubeconfig(&self.request, &found);
         let without_members = inventory_of(&self.request, &found);

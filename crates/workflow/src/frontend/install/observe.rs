@@ -29,6 +29,7 @@ use crate::frontend::local::{
     without_refusing,
 };
 use crate::hosts::files::{if_readable, kubeconfig_server, operator_node};
+use crate::hosts::survey::{Reader, Survey};
 use crate::hosts::{identity, program};
 
 /// Where kubeadm puts the CA of the apiservers.
@@ -42,6 +43,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// # Errors
 /// Files that can't be read.
 pub fn observe(spec: &Cluster, request: &InstallRequest) -> Result<Vec<FrontEndHost>, FileError> {
+    let _observation = Survey::default().with(Reader::Apply).begin(spec);
     let is_selected = |name: &NodeName| request.nodes.is_empty() || request.nodes.contains(name);
     let hosts = parallel_map(&spec.members, |member| {
         let is_known = is_selected(&member.name) || identity::ensure(spec, [member]).is_ok();

@@ -12,7 +12,7 @@ use etcdha_formats::snapshot::saved_files::{
 };
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
-use etcdha_host::{HostPath, parallel_map, program, stat, transfer};
+use etcdha_host::{HostPath, Observation, parallel_map, program, stat, transfer};
 use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::backup_files::CA_ROTATION_FILE;
 use etcdha_inventory::backup_files::{KUBERNETES_SIGNER, saved_signers, signer_in};
@@ -28,6 +28,7 @@ use crate::hosts::ca_location::ca_files;
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
 use crate::hosts::static_pods::StaticPods;
+use crate::hosts::survey::{Reader, Survey};
 
 /// Where the files of a backup come from. Without a cluster, only this machine is read.
 #[derive(Clone, Debug, Default)]
@@ -85,17 +86,19 @@ impl Listed {
     /// A file that can't be read, or does not fit, is recorded as missing.
     fn encrypt(mut self, recipients: &[String], space_left: &mut u64) -> SavedHost {
         let files = std::mem::take(&mut self.host.files);
-        for (mut file, source) in files.into_iter().zip(&self.sources) {
-            let mut read = || {
-                // A tar header, the index and age's own header take space too.
-                let needed = stat::require(source)?.size.saturating_add(4096);
-                let Some(left) = space_left.checked_sub(needed) else {
-                    return Ok(None);
-                };
-                *space_left = left;
-                transfer::encrypted(source, recipients).map(Some)
-            };
-            let why = match read() {
+        let fitting = Vec::from_iter(self.sources.iter().map(|source| {
+            // A tar header, the index and age's own header take space too.
+            let needed = stat::require(source)?.size.saturating_add(4096);
+            let left = space_left.checked_sub(needed);
+            *space_left = left.unwrap_or(*space_left);
+            Ok(left.map(|_| source))
+        }));
+        let read = parallel_map(fitting, |source: Result<Option<&HostPath>, FileError>| {
+            let encrypted = source?.map(|source| transfer::encrypted(source, recipients));
+            encrypted.transpose()
+        });
+        for ((mut file, source), read) in files.into_iter().zip(&self.sources).zip(read) {
+            let why = match read {
                 Ok(Some(encrypted)) => {
                     file.encrypted = encrypted;
                     self.host.files.push(file);
@@ -132,7 +135,7 @@ pub fn collect(
         .map(read_carried)
         .unwrap_or_default();
     let recipients: Vec<_> = recipients.iter().map(ToString::to_string).collect();
-    let mut space_left = MAX_CONTENTS;
+    let (mut space_left, _observation) = (MAX_CONTENTS, sources.observe());
     for (origin, listed) in list(sources, members) {
         let host = listed.encrypt(&recipients, &mut space_left);
         saved.hosts.insert(origin, host);
@@ -154,7 +157,7 @@ pub fn trust_in_use(sources: &FileSources) -> BTreeMap<String, String> {
 /// lists in them. When one of these changes, an earlier backup is outdated. They include the digests
 /// of secrets, so they must stay on the host.
 fn files_in_use(sources: &FileSources) -> BTreeMap<String, String> {
-    let mut digests = BTreeMap::new();
+    let (mut digests, _observation) = (BTreeMap::new(), sources.observe());
     for Listed { host, sources } in list(sources, None).into_values() {
         for (file, source) in host.files.iter().zip(&sources) {
             // The others are whatever a mounted directory holds, and may change at any time.
@@ -190,6 +193,7 @@ impl CarriedFiles {
         reads_master: bool,
         edited: Option<&Path>,
     ) -> Self {
+        let _observation = sources.observe();
         let mut listed = list(sources, None);
         // The cluster file is the first of the operator's files.
         let cluster_file = listed
@@ -254,6 +258,7 @@ fn read_carried(path: &Path) -> SavedFiles {
 }
 
 fn list(sources: &FileSources, members: Option<&[MemberInfo]>) -> BTreeMap<Origin, Listed> {
+    let _observation = sources.observe();
     let (nodes, unit) = match &sources.cluster {
         Some((spec, _)) => (own_nodes(spec), spec.etcd.service.unit.clone()),
         None => (vec![operator_node()], ServiceSpec::default().unit),
@@ -399,6 +404,27 @@ impl FileSources {
     pub fn reader(self) -> Arc<dyn HostReader> {
         Arc::new(self)
     }
+
+    fn observe(&self) -> Option<Arc<Observation>> {
+        let (spec, _) = self.cluster.as_ref()?;
+        Some(Survey::default().with(Reader::BackupFiles).begin(spec))
+    }
+}
+
+/// Makes the reads of a backup's files in a survey.
+pub(crate) fn read_ahead(spec: &Cluster) {
+    let sources = FileSources {
+        cluster: Some((spec.clone(), PathBuf::new())),
+        carried: None,
+    };
+    for listed in list(&sources, None).values() {
+        for source in listed.sources.iter().filter(|it| it.remote().is_some()) {
+            drop((stat::at(source), program::digest(source)));
+        }
+        for ca in listed.signing_cas() {
+            drop((files::read(ca.certificate), files::read(ca.key)));
+        }
+    }
 }
 
 impl HostReader for FileSources {
@@ -407,6 +433,7 @@ impl HostReader for FileSources {
     }
 
     fn sign(&self, members: &[MemberInfo], statement: &str) -> Vec<RecordedSignature> {
+        let _observation = self.observe();
         let listed = list(self, Some(members));
         // The members' own keys come first, as for a restore.
         let mut cas = Vec::from_iter(listed.values().rev().flat_map(Listed::signing_cas));

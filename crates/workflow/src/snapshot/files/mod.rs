@@ -13,6 +13,7 @@ mod place;
 mod sign;
 
 pub(super) use collect::CarriedFiles;
+pub(crate) use collect::read_ahead;
 pub use collect::{FileSources, collect, trust_in_use};
 pub use earlier::{open_earlier, open_last_complete};
 pub use etcdha_formats::snapshot::{Survival, survival};

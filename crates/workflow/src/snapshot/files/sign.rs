@@ -3,7 +3,7 @@
 use etcdha_engine::parse_key;
 use etcdha_formats::snapshot::RecordedSignature;
 use etcdha_host::client_key::KeyFile;
-use etcdha_host::{HostPath, files};
+use etcdha_host::{HostPath, files, parallel_map};
 use etcdha_inventory::backup_files::{key_id, sign};
 
 use crate::snapshot::known_keys::keys_in;
@@ -19,16 +19,20 @@ pub(super) struct SigningCa {
 /// Returns one signature for each purpose, by the first of its keys that can be used. A backup
 /// without one is better than none, so a key that needs a passphrase is skipped.
 pub(super) fn sign_with_each(cas: &[SigningCa], statement: &str) -> Vec<RecordedSignature> {
-    let mut signatures = Vec::<RecordedSignature>::new();
+    let mut purposes = Vec::new();
     for ca in cas {
-        if signatures.iter().all(|it| it.signer != ca.name) {
-            match sign_with(ca, statement) {
-                Ok(signature) => signatures.push(signature),
-                Err(error) => tracing::debug!(key = %ca.key, %error, "it does not sign the backup"),
-            }
+        if !purposes.contains(&ca.name) {
+            purposes.push(ca.name);
         }
     }
-    signatures
+    let signatures = parallel_map(purposes, |name| {
+        cas.iter().filter(|ca| ca.name == name).find_map(|ca| {
+            let skipped =
+                |error: &_| tracing::debug!(key = %ca.key, %error, "it does not sign the backup");
+            sign_with(ca, statement).inspect_err(skipped).ok()
+        })
+    });
+    signatures.into_iter().flatten().collect()
 }
 
 fn sign_with(
