@@ -1,11 +1,11 @@
-//! `kubeadm upgrade` of a cluster that `apply` has created.
+//! `kubeadm upgrade` and `kubeadm join` on a cluster that `apply` has created.
 
 use std::fs;
 
 use etcdha_testbed::Host;
 use etcdha_testbed::kubernetes::Kubernetes;
 
-use super::bare::{bare, edit, is_complete};
+use super::bare::{bare, declare, edit, is_complete};
 use crate::kubernetes::masters::{ETCD, Masters};
 
 const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
@@ -24,6 +24,38 @@ fn kubeadm_upgrades_the_cluster_and_apply_has_nothing_to_do() {
     is_complete(masters, &NODES);
     let version = new.version().unwrap().to_string();
     assert!(masters.manifest("m3").contains(&version));
+}
+
+#[test]
+fn kubeadm_joins_a_worker_and_a_master_to_a_new_cluster() {
+    let masters = &bare(&["m1", "m2", "m3", "m4", "w1"]);
+    declare(masters, &NODES[..3], "");
+    pin_etcd_image(masters);
+    masters.run_expecting(0, &["apply", "--yes"]);
+    let m2 = masters.host("m2");
+    let print = "key=$(kubeadm init phase upload-certs --upload-certs | tail -n 1)
+                 kubeadm token create --print-join-command
+                 kubeadm token create --print-join-command --certificate-key $key";
+    let commands = m2.check(&["sh", "-ec", print]).unwrap().stdout;
+    for (name, join) in ["w1", "m4"].into_iter().zip(commands.lines()) {
+        // These hosts have no front end.
+        let script = format!(
+            "echo {} api.prod.internal >>/etc/hosts; {join}",
+            m2.address()
+        );
+        masters.host(name).check(&["sh", "-ec", &script]).unwrap();
+    }
+    let wait = "wait --for=create --timeout=120s node/w1 node/m4";
+    let wait = Vec::from_iter(wait.split(' '));
+    masters.kubectl("m1").run(&wait).unwrap();
+    let members = masters.run_expecting(0, &["member", "list"]).stdout;
+    assert!(members.contains("m4"), "{members}");
+    for name in ["m1", "m2", "m3", "m4"] {
+        let etcd = masters
+            .host(name)
+            .path("/etc/kubernetes/manifests/etcd.yaml");
+        assert!(fs::read_to_string(etcd).unwrap().contains("state=existing"));
+    }
 }
 
 #[test]
@@ -53,10 +85,14 @@ pub(super) fn install_previous_release(masters: &Masters, nodes: &[&str]) {
     for name in nodes {
         install(masters.host(name), &new.previous());
     }
-    // The hosts have no image of the etcd that the new kubeadm would choose.
+    pin_etcd_image(masters);
+}
+
+/// The hosts have no image of the etcd that their kubeadm would choose.
+fn pin_etcd_image(masters: &Masters) {
     let tag = format!(
         "etcd: {{local: {{imageTag: {}-0}}}}\nnetworking:",
-        new.etcd_tag(ETCD).unwrap()
+        Kubernetes::find().etcd_tag(ETCD).unwrap()
     );
     edit(masters, "kubeadm.yaml", "networking:", &tag);
 }
