@@ -58,10 +58,14 @@ enum Command {
     BenchDefrag(bench::CommonOptions),
     /// Benchmark a verified save of three members against etcdctl
     BenchSave(bench::CommonOptions),
+    /// Measure apply and doctor with 10 and 100 workers
+    BenchScale(bench::CommonOptions),
     /// Time commands on three masters, nearby and from far away
     BenchCommands(bench::CommandsOptions),
     /// Benchmark growth by etcdha against etcdctl, and the pause of each membership change
     BenchMembers(bench::MembersOptions),
+    /// Forward a port to a server over a slow link, and print that port
+    Link(bench::RelayOptions),
     /// Run a mock apiserver over TLS: serves its name, and the health given in a file
     Apiserver(front::ApiserverOptions),
     /// Open new TLS connections at a fixed rate, and record the result of each
@@ -116,9 +120,11 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::BenchRebuild(options) => bench::run_rebuild(&options),
         Command::BenchRestore(options) => bench::run_restore(&options),
         Command::BenchSave(options) => bench::run_save(&options),
+        Command::BenchScale(options) => bench::run_scale(&options),
         Command::BenchCommands(options) => bench::run_commands(&options),
         Command::BenchDefrag(options) => bench::run_defrag(&options),
         Command::BenchMembers(options) => bench::run_members(&options),
+        Command::Link(options) => bench::relay(&options),
         Command::Apiserver(options) => front::serve(&options),
         Command::Load(options) => front::load(&options),
         Command::Lists(options) => front::lists(&options),

@@ -40,7 +40,14 @@ pub(super) struct Hosts {
 impl Hosts {
     /// Boots hosts of these names. Without a delay or a bandwidth, ssh does not use the link.
     pub(super) fn new(options: &CommonOptions, names: &[&str]) -> Result<Self> {
-        let config = BedConfig::new(Program::current()).systemd_hosts(names);
+        Self::of(options, names.iter().map(|name| HostConfig::systemd(name)))
+    }
+
+    pub(super) fn of(
+        options: &CommonOptions,
+        hosts: impl Iterator<Item = HostConfig>,
+    ) -> Result<Self> {
+        let config = hosts.fold(BedConfig::new(Program::current()), BedConfig::host);
         let bed = Bed::new(config.host(HostConfig::workstation("op")))?;
         let hosts = Self {
             operator: Operator::new(&bed, "op", &options.etcdha)?,

@@ -1,7 +1,7 @@
 //! Simulates the operator's link to the hosts with a TCP relay, because not every kernel has netem.
 
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
@@ -18,6 +18,26 @@ pub(crate) struct LinkOptions {
     /// Limit what all hosts together get from the operator, and what they send
     #[arg(long, value_name = "MBIT/S")]
     pub(super) bandwidth: Option<NonZeroU32>,
+}
+
+/// Command-line options of a link to one server.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RelayOptions {
+    server: SocketAddr,
+    #[command(flatten)]
+    link: LinkOptions,
+}
+
+/// Prints a port of the loopback address, and forwards it until this process is ended.
+///
+/// # Errors
+/// No port is free.
+pub(crate) fn relay(options: &RelayOptions) -> anyhow::Result<()> {
+    let port = Link::new(options.link).relay(Ipv4Addr::LOCALHOST.into(), options.server)?;
+    println!("{port}");
+    loop {
+        thread::park();
+    }
 }
 
 /// A link that all its connections share.

@@ -17,6 +17,7 @@ mod report;
 mod restore;
 mod run;
 mod save;
+mod scale;
 mod tools;
 
 pub(crate) use apply::{ApplyOptions, run as run_apply};
@@ -25,12 +26,14 @@ pub(crate) use commands::{CommandsOptions, run as run_commands};
 pub(crate) use defrag::run as run_defrag;
 pub(crate) use doctor::run as run_doctor;
 pub(crate) use hosts::CommonOptions;
+pub(crate) use link::{RelayOptions, relay};
 pub(crate) use members::{MembersOptions, run as run_members};
 pub(crate) use options::Options;
 pub(crate) use rebuild::run as run_rebuild;
 pub(crate) use restore::{RestoreOptions, run as run_restore};
 pub(crate) use run::run;
 pub(crate) use save::run as run_save;
+pub(crate) use scale::run as run_scale;
 
 /// If this variable is set, some benchmarks also print the progress of etcdha, which has the time of
 /// each step.
