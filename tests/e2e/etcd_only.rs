@@ -169,11 +169,14 @@ fn a_restart_and_a_restore_do_not_wait_for_watches_and_lose_no_write() {
         };
         NAMES.map(of).concat().matches("status=9/KILL").count()
     };
-    follow(
-        hosts,
-        &client,
-        "watch word >watched 2>&1 & echo $! >watcher",
-    );
+    let watch = || {
+        follow(
+            hosts,
+            &client,
+            "watch word >watched 2>&1 & echo $! >watcher",
+        )
+    };
+    watch();
     let wait_for_watch = |value: &str| {
         wait::until_true("the watch to see a write", TIMEOUT, || {
             follow(hosts, &client, &format!("put word {value}"));
@@ -203,6 +206,8 @@ fn a_restart_and_a_restore_do_not_wait_for_watches_and_lose_no_write() {
         hosts.host(name).check(&["sh", "-ec", script]).unwrap();
     }
     let before = kills();
+    // The restore has ended the first watch.
+    watch();
     wait_for_watch("third");
     etcdha(hosts, 0, "member restart --yes");
     assert_eq!(kills(), before);
