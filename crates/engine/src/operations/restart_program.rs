@@ -25,7 +25,10 @@ impl Operation for RestartProgram {
         match &self.starter {
             Starter::Unit(unit) => launch(&node.host, "restart", unit)?,
             Starter::Manifest(path) => {
-                static_pod::restart(&context.hosts, node, path, self.in_place, progress).await?;
+                let hosts = &context.hosts;
+                if !static_pod::restart_container(hosts, node, path, progress).await? {
+                    static_pod::restart(hosts, node, path, self.in_place, progress).await?;
+                }
             }
         }
         let is_old = |process: &Process| self.old.contains(&(process.pid, process.started));

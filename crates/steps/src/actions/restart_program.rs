@@ -21,7 +21,8 @@ pub struct RestartProgram {
     pub starter: Starter,
     /// The ID and start time of each process that has to end.
     pub old: Vec<(u32, u64)>,
-    /// True if a pod keeps its sandbox, and only its container ends.
+    /// True if a pod has to keep its sandbox, so that only its container ends. Otherwise it keeps it
+    /// only if that is faster.
     pub in_place: bool,
 }
 

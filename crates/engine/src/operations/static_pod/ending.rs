@@ -37,6 +37,27 @@ pub(super) async fn end(
     old: &[Process],
     progress: &dyn Fn(Progress),
 ) -> Result<(), FileError> {
+    end_after(Duration::MAX, hosts, pod, old, progress).await
+}
+
+/// As [`end`], for a pod whose manifest stays, so that no signal comes from the kubelet.
+pub(super) async fn terminate(
+    hosts: &Hosts,
+    pod: &Pod<'_>,
+    old: &[Process],
+    progress: &dyn Fn(Progress),
+) -> Result<(), FileError> {
+    end_after(Duration::ZERO, hosts, pod, old, progress).await
+}
+
+/// Waits at most `patience` for the kubelet's SIGTERM.
+async fn end_after(
+    patience: Duration,
+    hosts: &Hosts,
+    pod: &Pod<'_>,
+    old: &[Process],
+    progress: &dyn Fn(Progress),
+) -> Result<(), FileError> {
     if old.is_empty() || !may_signal(pod.node)? {
         return Ok(());
     }
@@ -59,7 +80,7 @@ pub(super) async fn end(
             }
         };
         let (before_term, before_kill) = timeouts(&pod.program, process);
-        if !until(before_term, &is_closed).await {
+        if !until(before_term.min(patience), &is_closed).await {
             send(Stop::Terminate);
             stop_etcd::cut_short(pod.node, process, pod.release.as_ref()).await;
             until(before_kill, &is_closed).await;

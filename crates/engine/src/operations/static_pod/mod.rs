@@ -350,6 +350,28 @@ pub(super) async fn restart(
     end_container(hosts, node, path, |_| true, progress).await
 }
 
+/// Ends the container of the pod at `path` if the kubelet would start it again at once, which is
+/// seconds faster than a new pod. Returns false if it has not.
+pub(super) async fn restart_container(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    progress: &dyn Fn(Progress),
+) -> Result<bool, StepError> {
+    let Some(pod) = Pod::read(node, path)? else {
+        return Ok(false);
+    };
+    let running = pod.processes()?;
+    let [process] = &running[..] else {
+        return Ok(false);
+    };
+    if !pod.outdated()?.is_empty() || !may_signal(node)? || !pod.restarts_at_once(process)? {
+        return Ok(false);
+    }
+    ending::terminate(hosts, &pod, &running, progress).await?;
+    Ok(true)
+}
+
 /// Ends those processes of the pod at `path` for which `is_old` holds. The kubelet starts new ones.
 pub(super) async fn end_container(
     hosts: &Hosts,

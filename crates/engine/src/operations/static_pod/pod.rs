@@ -22,6 +22,9 @@ pub(super) const MANIFESTS: &str = "/etc/kubernetes/manifests";
 const LOGS: &str = "/var/log/pods";
 const KUBELET_PODS: &str = "/var/lib/kubelet/pods";
 
+/// After this time, the kubelet forgets that it has restarted a container. So does a new kubelet.
+const BACK_OFF_MEMORY_SECONDS: u64 = 600;
+
 /// Enough for the time at the start of a log, and for the arguments that etcd logs there.
 const HEAD_BYTES: usize = 16 * 1024;
 
@@ -197,6 +200,30 @@ impl<'a> Pod<'a> {
             }
         }
         Ok(false)
+    }
+
+    /// True if the kubelet would start this process's container again at once. Otherwise it may wait
+    /// for minutes, because it has restarted that container recently.
+    pub(super) fn restarts_at_once(&self, process: &Process) -> Result<bool, FileError> {
+        let kubelets = self.node.processes("kubelet")?;
+        let is_kubelet_newer =
+            |it: &Process| it.container.is_none() && it.started > process.started;
+        if kubelets.iter().any(is_kubelet_newer)
+            || process
+                .age_seconds
+                .is_some_and(|age| age > BACK_OFF_MEMORY_SECONDS)
+        {
+            return Ok(true);
+        }
+        let Some(container) = &process.container else {
+            return Ok(false);
+        };
+        let mut instances = self.instances()?.into_iter();
+        let Some(instance) = instances.find(|it| it.uid == container.pod_uid) else {
+            return Ok(false);
+        };
+        let logs = self.node.path(instance.logs.join(&self.container));
+        Ok(readable(files::list(logs))? == ["0.log"])
     }
 
     /// When the kubelet has last removed or made the directory of any pod, by the host's clock.

@@ -228,3 +228,18 @@ fn a_single_exit_counts_only_if_no_other_pod_follows() {
     });
     assert_eq!(counts, [false, false, false, false, true]);
 }
+
+#[test]
+fn a_container_restarts_at_once_unless_its_kubelet_remembers_an_earlier_restart() {
+    let host = Host::new("--a");
+    host.log("etcd-m1", "aa", -5, "started");
+    host.process(10, "aa", "--a");
+    let pod = host.pod();
+    let mut process = pod.processes().unwrap().remove(0);
+    process.age_seconds = Some(5);
+    assert!(pod.restarts_at_once(&process).unwrap());
+    host.write("/var/log/pods/kube-system_etcd-m1_aa/etcd/1.log", "");
+    assert!(!pod.restarts_at_once(&process).unwrap());
+    process.age_seconds = Some(601);
+    assert!(pod.restarts_at_once(&process).unwrap());
+}
