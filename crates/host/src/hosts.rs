@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use crate::host::Host;
 use crate::locked;
-use crate::observation::{ConnectionKey, Observation};
+use crate::observation::{ConnectionKey, Observation, SurveyRequest};
 use crate::path::HostPath;
-use crate::remote::{Payload, RemoteHost, Target};
+use crate::remote::{RemoteHost, Target};
 
 /// Logs in to hosts.
 pub trait Connector: Send + Sync {
@@ -98,7 +98,7 @@ impl Hosts {
 
     /// Begins an observation, or joins the one that is under way. The agents get `survey` with
     /// [`crate::remote::survey::serve_job`].
-    pub fn observe(&self, survey: &dyn Fn() -> Payload) -> Arc<Observation> {
+    pub fn observe(&self, survey: &dyn Fn() -> SurveyRequest) -> Arc<Observation> {
         let mut current = locked(&self.0.observation);
         if let Some(observation) = current.upgrade() {
             return observation;

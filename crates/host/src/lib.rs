@@ -59,7 +59,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use host::Host;
 pub use hosts::{Connector, Hosts};
-pub use observation::{ConnectionKey, Observation};
+pub use observation::{ConnectionKey, Observation, SurveyRequest};
 pub use parallel::{join, parallel_map};
 pub use path::HostPath;
 

@@ -6,13 +6,16 @@ use std::sync::{Arc, Mutex};
 use crate::locked;
 use crate::remote::{Payload, RemoteHost};
 
+/// Returns the request for the survey of the host with a name.
+pub type SurveyRequest = Box<dyn Fn(&str) -> Payload + Send + Sync>;
+
 /// While this exists, each host answers a read only once, and most reads in a single round trip.
 /// Connections to servers are used again. A change to a host discards its answers.
 ///
 /// Invariant: it ends before a command asks for consent or runs a step.
 #[must_use]
 pub struct Observation {
-    survey: Payload,
+    survey: SurveyRequest,
     hosts: Mutex<Vec<Arc<RemoteHost>>>,
     connections: Mutex<Vec<(ConnectionKey, Box<dyn Any + Send>)>>,
 }
@@ -41,7 +44,7 @@ impl ConnectionKey {
 }
 
 impl Observation {
-    pub(crate) fn new(survey: Payload) -> Self {
+    pub(crate) fn new(survey: SurveyRequest) -> Self {
         Self {
             survey,
             hosts: Mutex::default(),

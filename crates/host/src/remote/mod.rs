@@ -247,10 +247,10 @@ impl RemoteHost {
     }
 
     /// Begins to keep the answers to reads. Returns false if it already does.
-    pub(crate) fn begin_observation(&self, survey: &str) -> bool {
+    pub(crate) fn begin_observation(&self, survey: &dyn Fn(&str) -> Payload) -> bool {
         let mut answers = locked(&self.answers);
         let is_new = answers.is_none();
-        answers.get_or_insert_with(|| Arc::new(Answers::beginning_with(survey.to_owned())));
+        answers.get_or_insert_with(|| Arc::new(Answers::beginning_with(survey(self.name()))));
         is_new
     }
 

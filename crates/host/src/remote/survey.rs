@@ -110,6 +110,13 @@ mod tests {
         (hosts.clone(), hosts.connect(&named("m1")), dir)
     }
 
+    fn observe(hosts: &Hosts, dir: &Path) -> Arc<crate::Observation> {
+        hosts.observe(&|| {
+            let request = encode(&dir);
+            Box::new(move |_| request.clone())
+        })
+    }
+
     fn write_all(dir: &Path, text: &str) {
         for name in ["a", "b", "c"] {
             files::write_atomic(dir.join(name), text.as_bytes(), 0o600).unwrap();
@@ -123,7 +130,7 @@ mod tests {
     #[test]
     fn the_first_read_brings_the_whole_survey_which_changes_nothing() {
         let (hosts, host, dir) = connected();
-        let _observation = hosts.observe(&|| encode(&dir.path()));
+        let _observation = observe(&hosts, dir.path());
         assert_eq!(read(&host, dir.path(), "a"), "1");
         write_all(dir.path(), "2");
         assert_eq!(read(&host, dir.path(), "b"), "1");
@@ -136,7 +143,7 @@ mod tests {
     #[test]
     fn no_answer_outlives_a_change_a_pause_or_the_observation() {
         let (hosts, host, dir) = connected();
-        let observation = hosts.observe(&|| encode(&dir.path()));
+        let observation = observe(&hosts, dir.path());
         let write = || files::write_atomic(host.path(dir.path().join("d")), b"", 0o600).unwrap();
         let run = || drop(host.run("true", &[], TIMEOUT).unwrap());
         let ends: [&dyn Fn(); 4] = [&write, &run, &|| host.forget_answers(), &|| {
@@ -145,7 +152,7 @@ mod tests {
         for (number, end) in (2..).zip(ends) {
             let before = read(&host, dir.path(), "a");
             write_all(dir.path(), &number.to_string());
-            drop(hosts.observe(&String::new));
+            drop(observe(&hosts, Path::new("")));
             host.query("true", &[], TIMEOUT).unwrap();
             assert_eq!(read(&host, dir.path(), "a"), before);
             end();
@@ -163,7 +170,7 @@ mod tests {
         let (hosts, host, dir) = connected();
         let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
         write_all(dir.path(), &key);
-        let _observation = hosts.observe(&|| encode(&dir.path()));
+        let _observation = observe(&hosts, dir.path());
         let placeholder = read(&host, dir.path(), "a");
         assert_eq!(RemoteKey::all_in(placeholder.as_bytes()).len(), 1);
         assert!(!placeholder.contains(key.lines().nth(1).unwrap()));

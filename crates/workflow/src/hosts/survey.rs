@@ -7,6 +7,7 @@ use std::sync::Arc;
 use etcdha_host::Observation;
 use etcdha_host::remote::encode;
 use etcdha_inventory::Part;
+use etcdha_model::ClusterSpec;
 use serde::{Deserialize, Serialize};
 
 use super::identity;
@@ -49,7 +50,10 @@ impl Survey {
 
     /// Begins an observation, or joins the one that is under way.
     pub fn begin(&self, spec: &Cluster) -> Arc<Observation> {
-        spec.hosts.observe(&|| encode(&(spec.render_short(), self)))
+        spec.hosts.observe(&|| {
+            let (spec, survey) = (spec.spec.clone(), self.clone());
+            Box::new(move |name| encode(&(file_for(name, &spec), &survey)))
+        })
     }
 
     /// Like [`Self::begin`], and has all hosts surveyed at once instead of when each is first read.
@@ -58,4 +62,13 @@ impl Survey {
         identity::reachable(spec, &spec.members);
         observation
     }
+}
+
+/// Returns the cluster file without the other workers. An agent reads nothing of theirs, and with them
+/// the traffic would grow with the square of the hosts.
+fn file_for(host: &str, spec: &ClusterSpec) -> String {
+    let mut spec = spec.clone();
+    spec.members
+        .retain(|it| !it.is_worker() || it.name.as_str() == host);
+    spec.render_short()
 }

@@ -20,8 +20,9 @@ const SIZES: [usize; 2] = [10, 100];
 
 const GROWTH_LIMIT: f64 = 10.0;
 
-/// The first copies etcdha to the workers, installs their front ends and restarts their kubelets.
-const COMMANDS: [&str; 3] = ["apply --yes", "apply --dry-run", "doctor"];
+/// The first copies etcdha to the workers. The last installs their front ends and restarts their
+/// kubelets. Those front ends load the processors that all hosts share, so nothing is measured after it.
+const COMMANDS: [&str; 3] = ["doctor", "apply --dry-run", "apply --yes"];
 
 /// The exit code of a command that has done its work and found problems, such as the missing runtime.
 const PROBLEMS_FOUND: i32 = 5;
