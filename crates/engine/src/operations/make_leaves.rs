@@ -1,10 +1,8 @@
 //! Runs the step [`MakeLeaves`].
 
-use std::thread;
-
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::pairs::{self, Pair};
-use etcdha_host::{HostPath, files, stat};
+use etcdha_host::{HostPath, files, parallel_map, stat};
 use etcdha_pki::{PrivateKey, issue_leaf};
 use etcdha_steps::{FileBackup, LeafIssue, MakeLeaves, Outcome};
 use jiff::Timestamp;
@@ -35,31 +33,10 @@ impl Operation for MakeLeaves {
 
 pub(super) fn make(context: &Context, leaves: &[LeafIssue]) -> Result<Outcome, StepError> {
     let now = Timestamp::now();
-    let mut made = Vec::with_capacity(leaves.len());
-    let threads = thread::available_parallelism().map_or(1, usize::from);
-    let chunk = leaves.len().div_ceil(threads).max(1);
-    thread::scope(|scope| {
-        let workers: Vec<_> = leaves
-            .chunks(chunk)
-            .map(|chunk| {
-                scope.spawn(move || {
-                    let each = chunk
-                        .iter()
-                        .filter_map(|leaf| make_leaf(context, leaf, now).transpose());
-                    each.collect::<Result<Vec<_>, _>>()
-                })
-            })
-            .collect();
-        for worker in workers {
-            match worker.join() {
-                Ok(chunk) => made.extend(chunk?),
-                Err(panic) => std::panic::resume_unwind(panic),
-            }
-        }
-        Ok::<_, StepError>(())
-    })?;
+    let made = parallel_map(leaves, |leaf| make_leaf(context, leaf, now));
+    let made = made.into_iter().collect::<Result<Vec<_>, _>>()?;
     let (mut pairs, mut notes, mut written) = (Vec::new(), Vec::new(), Written::default());
-    for leaf in made {
+    for leaf in made.into_iter().flatten() {
         leaf.record_in(&mut written);
         notes.extend(leaf.notes);
         pairs.push(leaf.pair);

@@ -6,7 +6,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, pairs, parallel_map, stat};
 use etcdha_inventory::issuance::{CaState, Issuance, KeyState, LeafState, NodeCerts};
-use etcdha_inventory::{PairState, PeerCa};
+use etcdha_inventory::{PairState, Part, PeerCa};
 use etcdha_model::{CaFiles, MemberSpec, RefusalId, Role};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, CertificateKind, check_issuer, kinds_of};
@@ -26,6 +26,7 @@ use crate::certs::signer::add_presented_issuers;
 use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
+use crate::hosts::survey::Survey;
 use crate::{IssuingError, ObserveError, Refusal};
 
 /// The observed facts, with the CA and the nodes needed to apply the plan.
@@ -69,6 +70,8 @@ impl From<GenError> for ObserveError {
 /// If a file can't be read or a template is invalid.
 pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservation, GenError> {
     let spec = &request.spec;
+    let _observation = (request.destination == CertsDestination::Hosts)
+        .then(|| Survey::of(&[Part::Certificates, Part::Setups]).begin(spec));
     let templates = load_templates(&spec.pki, request.strictness)?;
     let files = ca_files(&spec.pki);
     ensure_ca_host(request, &files)?;
