@@ -14,7 +14,7 @@ use etcdha_workflow::Logins;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
     HostReading, NamedWorker, Trial, add_other_members, add_reset_master, add_workers, finish,
-    read_despite_damage, try_cluster_file,
+    observation, read_despite_damage, try_cluster_file,
 };
 use etcdha_workflow::ssh::complete_destinations;
 
@@ -110,6 +110,7 @@ type Found = (Result<ClusterSpec, String>, HostReading);
 
 /// Reads the cluster for a file at this path.
 fn read(args: &DiscoverArgs, file: &Path, session: &Session) -> Outcome<Found> {
+    let _observation = (!args.hosts.is_empty()).then(|| observation(&session.ssh().1));
     let (mut found, mut masters) = read_from(&args.hosts, args, file, session)?;
     let destination = |master: &ListedNode| {
         let (first, host) = (args.hosts.first()?, &master.address?.to_string());

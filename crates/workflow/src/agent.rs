@@ -13,7 +13,7 @@ use etcdha_model::ClusterSpec;
 use crate::hosts::identity;
 use crate::hosts::survey::{Reader, Survey};
 use crate::ssh::{MARKER, SERVES};
-use crate::{Cluster, apply, cert_lifetime, collect, snapshot};
+use crate::{Cluster, apply, cert_lifetime, collect, discover, snapshot};
 
 /// Serves requests on stdin and stdout until the client ends.
 ///
@@ -36,8 +36,12 @@ pub fn serve() -> io::Result<()> {
     )
 }
 
-/// Makes the reads of a survey on this host, which has that `name` in the cluster file.
-fn read_ahead(hosts: Hosts, name: &str, (file, survey): (String, Survey)) {
+/// Makes the reads of a survey on this host, which has that `name` in the cluster file. A discovery has
+/// no such file.
+fn read_ahead(hosts: Hosts, name: &str, request: Option<(String, Survey)>) {
+    let Some((file, survey)) = request else {
+        return discover::read_ahead(&hosts, name);
+    };
     let Ok(mut spec) = ClusterSpec::parse(&file).map(|checked| checked.spec) else {
         return;
     };

@@ -52,7 +52,7 @@ impl Survey {
     pub fn begin(&self, spec: &Cluster) -> Arc<Observation> {
         spec.hosts.observe(&|| {
             let (spec, survey) = (spec.spec.clone(), self.clone());
-            Box::new(move |name| encode(&(file_for(name, &spec), &survey)))
+            Box::new(move |name| encode(&Some((file_for(name, &spec), &survey))))
         })
     }
 
