@@ -40,19 +40,9 @@ pub(super) async fn end(
     end_after(Duration::MAX, hosts, pod, old, progress).await
 }
 
-/// As [`end`], for a pod whose manifest stays, so that no signal comes from the kubelet.
-pub(super) async fn terminate(
-    hosts: &Hosts,
-    pod: &Pod<'_>,
-    old: &[Process],
-    progress: &dyn Fn(Progress),
-) -> Result<(), FileError> {
-    end_after(Duration::ZERO, hosts, pod, old, progress).await
-}
-
-/// Waits at most `patience` for the kubelet's SIGTERM.
-async fn end_after(
-    patience: Duration,
+/// As [`end`], but waits at most `signal_timeout` for the kubelet's SIGTERM before it sends its own.
+pub(super) async fn end_after(
+    signal_timeout: Duration,
     hosts: &Hosts,
     pod: &Pod<'_>,
     old: &[Process],
@@ -80,7 +70,7 @@ async fn end_after(
             }
         };
         let (before_term, before_kill) = timeouts(&pod.program, process);
-        if !until(before_term.min(patience), &is_closed).await {
+        if !until(before_term.min(signal_timeout), &is_closed).await {
             send(Stop::Terminate);
             stop_etcd::cut_short(pod.node, process, pod.release.as_ref()).await;
             until(before_kill, &is_closed).await;

@@ -368,7 +368,8 @@ pub(super) async fn restart_container(
     if !pod.outdated()?.is_empty() || !may_signal(node)? || !pod.restarts_at_once(process)? {
         return Ok(false);
     }
-    ending::terminate(hosts, &pod, &running, progress).await?;
+    // The manifest stays, so the kubelet sends no signal.
+    ending::end_after(Duration::ZERO, hosts, &pod, &running, progress).await?;
     Ok(true)
 }
 
