@@ -2,6 +2,7 @@
 
 use etcdha_host::files::FileError;
 use etcdha_host::remote::{RemoteFileError, RemoteHost, RpcError, decode};
+use etcdha_model::RefusalId;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::error_chain;
@@ -23,6 +24,11 @@ pub(crate) enum RemoteStepError {
         error: String,
         reasons: Vec<String>,
         fixes: Vec<String>,
+    },
+    Refused {
+        id: RefusalId,
+        what: String,
+        fix: String,
     },
     Other(String),
 }
@@ -49,6 +55,7 @@ impl RemoteStepError {
                 reasons,
                 fixes,
             },
+            StepError::Refused { id, what, fix } => Self::Refused { id, what, fix },
             error => Self::Other(error_chain(&error)),
         }
     }
@@ -74,6 +81,7 @@ impl RemoteStepError {
                 reasons,
                 fixes,
             },
+            Self::Refused { id, what, fix } => StepError::Refused { id, what, fix },
             Self::Other(text) => StepError::Message(text),
         }
     }
