@@ -25,7 +25,7 @@ use etcdha_planner::commands::apply::{hosts, order};
 use etcdha_steps::{KUBELET_CONF, Plan};
 
 use super::observe::{self, has_other_ca};
-use super::{ApplyRequest, check_hosts, phase, preflight, wipe};
+use super::{ApplyRequest, check_hosts, observation, phase, preflight, wipe};
 use crate::ObserveError;
 use crate::hosts::etcd_access::{AccessError, cluster_access};
 use crate::hosts::identity;
@@ -78,6 +78,7 @@ impl Reset {
     /// Facts can't be collected, or any phase is refused.
     pub async fn plan(request: ApplyRequest, names: &[NodeName]) -> Result<Self, ObserveError> {
         let spec = &request.spec;
+        let _observation = observation(spec);
         let is_named = |it: &&MemberSpec| names.is_empty() || names.contains(&it.name);
         let members: Vec<_> = spec.members.iter().filter(is_named).cloned().collect();
         identity::ensure_running(spec, &members)?;
