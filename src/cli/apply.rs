@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_planner::commands::apply::etcd_only::has_yet_to_make_ca;
+use etcdha_planner::commands::apply::upgrade::is_upgrade;
 use etcdha_planner::commands::departure::still_held;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
@@ -41,8 +42,8 @@ use crate::cli::member::change_request;
 /// On bare hosts it creates the cluster with kubeadm. It gives a cluster an endpoint that outlives
 /// any master, joins the masters and workers that are missing, and replaces a master that was
 /// reinstalled. It drains and resets a node with state: absent; one that is only missing from the
-/// file is never removed. Members restart in turn for a newer etcd.version, or for other etcd
-/// settings. If the command is interrupted, run it again.
+/// file is never removed. It upgrades the cluster to a newer kubernetes.version or etcd.version, and
+/// restarts members in turn for other etcd settings. If the command is interrupted, run it again.
 ///
 /// A cluster file without masters stands for an etcd under systemd, without Kubernetes. It is
 /// created, grown and changed in the same way.
@@ -178,6 +179,10 @@ impl Report for ApplyReport {
 
 pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outcome {
     let request = request_of_flags(args, session, output)?;
+    let was_upgrading = session
+        .run
+        .interrupted()
+        .is_some_and(|it| is_upgrade(&it.plan));
     let (is_continued, no_restart) = (request.is_continued, request.add.existing.no_restart);
     // While another run changes the hosts, their state would lead to misleading refusals.
     let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
@@ -211,6 +216,16 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             Changed::Nothing => None,
             Changed::Applied(finished) => Some(finished.receipt),
         };
+        let mut problems = Vec::new();
+        if receipt.is_some() && (was_upgrading || is_upgrade(&plan)) {
+            // A rebuild from the earlier backup would bring the old release back.
+            if let Err(error) = args.snapshot.save(&spec, &access()?, session, output).await {
+                problems.push(format!(
+                    "no backup of the upgraded cluster was saved: {}",
+                    error.one_line()
+                ));
+            }
+        }
         let observation = unchanged.unwrap_or_else(|| apply::observe_result(&spec));
         super::snapshot::remember_keys(&spec, session);
         let access = access()?;
@@ -236,7 +251,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             receipt,
             warnings,
             postponed: plan.postponed,
-            problems: lines(verdict.problems()),
+            problems: [problems, lines(verdict.problems())].concat(),
             control_plane: verdict.control_plane,
             summary: verdict.summary,
         };

@@ -83,7 +83,10 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("remove", "etcdha member remove NODE"),
     ("delete", "etcdha member remove NODE"),
     ("replace", "etcdha member replace NODE"),
-    ("upgrade plan", "kubeadm upgrade plan"),
+    (
+        "upgrade plan",
+        "set kubernetes.version in the cluster file, then: etcdha apply --dry-run",
+    ),
     ("upgrade", "etcdha etcd upgrade --to VERSION"),
     ("drain", "etcdha frontend drain NODE"),
     ("undrain", "etcdha frontend undrain NODE"),

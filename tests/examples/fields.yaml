@@ -116,6 +116,9 @@ cases:
   pki.includeVip: {values: [true, false], with: *front-end, expect: 'applied, then no effect, because no name is taken out'}
 
   kubernetes.version: {values: [v1.33.1, v1.35.0], expect: refused, plain: *no-kubernetes}
+  kubernetes.upgrade.batchSize: {values: [2, 3], expect: &only-upgrades 'no effect, because it holds for the next upgrade'}
+  kubernetes.upgrade.drainTimeout: {values: [5m, '0'], expect: *only-upgrades}
+  kubernetes.upgrade.mastersOnly: {values: [true, false], expect: *only-upgrades}
   kubernetes.imageRepository: {values: [a.example, b.example], expect: refused, plain: *no-kubernetes}
   kubernetes.proxyMode: {values: [nftables, ipvs], expect: refused, plain: *no-kubernetes}
   kubeadm.config: {values: [a.yaml, b.yaml], expect: refused, plain: *no-kubernetes}

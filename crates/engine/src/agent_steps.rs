@@ -16,7 +16,7 @@ use etcdha_host::join;
 use etcdha_host::node::Node;
 use etcdha_host::remote::{Job, OwnHost, Payload, RemoteFileError, RemoteHost, decode, encode};
 use etcdha_model::{ApiserverUrl, NodeName};
-use etcdha_steps::{Action, ApiClient, CredentialFiles, Outcome, Serves, Step};
+use etcdha_steps::{Action, ApiClient, CredentialFiles, Outcome, Serves, Step, UpgradePart};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tracing::field::Field;
@@ -83,7 +83,10 @@ fn needs(action: &Action) -> Needs<'_> {
         | Action::ChangeKernel(_)
         | Action::CleanFrontend(_)
         | Action::DeleteSecrets(_)
-        | Action::DrainNode(_)
+        | Action::FetchRelease(_)
+        | Action::InstallRelease(_)
+        | Action::RemoveSparePrograms(_)
+        | Action::RestartKubelet(_)
         | Action::EnableUnit(_)
         | Action::GiveFiles(_)
         | Action::InstallProgram(_)
@@ -102,6 +105,11 @@ fn needs(action: &Action) -> Needs<'_> {
         | Action::WaitComponent(_)
         | Action::WaitFrontend(_)
         | Action::WriteFile(_) => Needs::ItsHost,
+        Action::DrainNode(it) if it.kubeconfig_on.is_none() => Needs::ItsHost,
+        Action::KubeadmUpgrade(it) => match &it.part {
+            UpgradePart::Cluster(Some(client)) => api(client),
+            _ => Needs::ItsHost,
+        },
         Action::ChangeComponent(it) if it.files.is_empty() => Needs::ItsHost,
         Action::SetServer(it) => it
             .kubelet
@@ -125,6 +133,8 @@ fn needs(action: &Action) -> Needs<'_> {
         Action::RestartOlderPods(it) => api(&it.api),
         Action::RestoreLabels(it) => api(&it.api),
         Action::SpreadDns(it) => api(&it.api),
+        Action::UncordonNode(it) => api(&it.api),
+        Action::WaitKubelet(it) => api(&it.api),
         Action::WaitLease(it) => api(&it.api),
         _ => Needs::More,
     }

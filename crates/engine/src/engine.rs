@@ -149,7 +149,7 @@ pub enum Failure {
         kept: Vec<&'static str>,
         /// Numbers of the steps that are still in effect or could not be undone.
         remaining: Vec<usize>,
-        /// Those steps.
+        /// Those steps, as far as they still matter.
         remaining_steps: Vec<Step>,
         /// The directories to which the rollback has moved data that clients may have written to.
         writes_set_aside: Vec<(NodeName, PathBuf)>,
@@ -355,7 +355,7 @@ async fn fail_and_roll_back(
         error,
         kept: kept(&journal.receipt, &undone),
         undone,
-        remaining_steps: journal.receipt.plan.numbered(&remaining),
+        remaining_steps: without_ended_drains(&journal.receipt, &remaining),
         remaining,
         writes_set_aside: executor.writes_set_aside(),
         stuck,
@@ -453,6 +453,25 @@ async fn undo_steps(
         }
     }
     undone
+}
+
+/// Returns the steps with these numbers, except for the drains that a later step has ended.
+fn without_ended_drains(receipt: &Receipt, numbers: &[usize]) -> Vec<Step> {
+    let steps = &receipt.plan.steps;
+    let ends = |drain: &Step, later: &Step| match (&drain.action, &later.action) {
+        (Action::SetDrained(it), Action::SetDrained(end)) => {
+            drain.on == later.on && it.server == end.server && !end.is_drained
+        }
+        (Action::DrainNode(it), Action::UncordonNode(end)) => it.name == end.name,
+        _ => false,
+    };
+    let is_ended = |number: usize| {
+        let mut later = steps.iter().zip(&receipt.steps).skip(number);
+        later
+            .any(|(step, record)| record.state == StepState::Done && ends(&steps[number - 1], step))
+    };
+    let lasting = Vec::from_iter(numbers.iter().copied().filter(|it| !is_ended(*it)));
+    receipt.plan.numbered(&lasting)
 }
 
 /// Returns what the undone steps have left in place.

@@ -92,19 +92,50 @@ pub fn has_kubectl(host: &Host) -> Result<bool, FileError> {
 /// # Errors
 /// The host can't be reached.
 pub fn versions(host: &Host) -> Result<[Option<KubernetesVersion>; 2], FileError> {
-    let version = |command: &[&str]| {
-        let output = host.query("env", &[&[PATH], command].concat(), VERSION_TIMEOUT)?;
-        let mut words = output.text.split_whitespace();
-        let found = words.find_map(|word| word.parse().ok());
-        Ok::<_, FileError>(found.filter(|_| output.code == Some(0)))
-    };
-    Ok([
-        version(&["kubeadm", "version", "--output=short"])?,
-        version(&["kubelet", "--version"])?,
-    ])
+    Ok([release_of(host, "kubeadm")?, release_of(host, "kubelet")?])
 }
 
-/// Has kubeadm write the control plane's manifests for this configuration, and returns the files at
+/// The release of kubeadm, the kubelet or kubectl, which is given by a name or a path that contains
+/// its name; `None` if it is missing or names none.
+///
+/// # Errors
+/// The host can't be reached.
+pub fn release_of(host: &Host, program: &str) -> Result<Option<KubernetesVersion>, FileError> {
+    let name = program.rsplit('/').next().unwrap_or(program);
+    let args: &[&str] = if name.contains("kubeadm") {
+        &["version", "--output=short"]
+    } else if name.contains("kubectl") {
+        &["version", "--client"]
+    } else {
+        &["--version"]
+    };
+    let output = host.query("env", &[&[PATH, program], args].concat(), VERSION_TIMEOUT)?;
+    let mut words = output.text.split_whitespace();
+    let found = words.find_map(|word| word.parse().ok());
+    Ok(found.filter(|_| output.code == Some(0)))
+}
+
+/// Returns true if this command of dpkg or rpm says that the file at `path` is in the package `name`,
+/// and false if it is in another one. Returns `None` if no package has it.
+///
+/// # Errors
+/// The host can't be reached.
+pub fn is_in_package(
+    host: &Host,
+    command: &[&str],
+    path: &str,
+    name: &str,
+) -> Result<Option<bool>, FileError> {
+    let output = host.query(
+        "env",
+        &[&[PATH], command, &[path]].concat(),
+        VERSION_TIMEOUT,
+    )?;
+    let mut owners = output.text.lines().map(|line| line.split(':').next());
+    Ok((output.code == Some(0)).then(|| owners.any(|owner| owner == Some(name))))
+}
+
+/// Has the program `kubeadm` write the control plane's manifests for this configuration, and returns the files at
 /// `manifests`. kubeadm runs with an empty directory in memory as its root, so it can't change the
 /// host, and sees none of the host's certificates.
 ///
@@ -112,24 +143,47 @@ pub fn versions(host: &Host) -> Result<[Option<KubernetesVersion>; 2], FileError
 /// kubeadm fails, or the host can't be reached.
 pub fn render_control_plane(
     host: &Host,
+    kubeadm: &str,
     config: &str,
     manifests: &[String],
 ) -> Result<Vec<Vec<u8>>, FileError> {
+    with_config(host, config, |root| {
+        let phase = [kubeadm, "init", "phase", "control-plane", "all"];
+        let options = ["--rootfs", root, "--config", "/kubeadm.json"];
+        output(host, &[&phase[..], &options].concat(), RENDER_TIMEOUT)?;
+        let read = |manifest| files::read(host.path(format!("{root}{manifest}")));
+        manifests.iter().map(read).collect()
+    })
+}
+
+/// Returns the images that the host's kubeadm would use with this configuration.
+///
+/// # Errors
+/// kubeadm fails, or the host can't be reached.
+pub fn images(host: &Host, config: &str) -> Result<Vec<String>, FileError> {
+    with_config(host, config, |root| {
+        let config = format!("--config={root}/kubeadm.json");
+        let command = ["kubeadm", "config", "images", "list", &config];
+        let text = output(host, &command, RENDER_TIMEOUT)?;
+        // Its warnings are sentences.
+        let names = text.lines().filter(|line| !line.contains(' '));
+        Ok(names.map(str::to_owned).collect())
+    })
+}
+
+/// Calls `work` with a directory in memory that has only the file `kubeadm.json`.
+fn with_config<T>(
+    host: &Host,
+    config: &str,
+    work: impl FnOnce(&str) -> Result<T, FileError>,
+) -> Result<T, FileError> {
     // Several operators may plan at once, and one run may render for several hosts.
     static CALLS: AtomicU32 = AtomicU32::new(0);
     let call = CALLS.fetch_add(1, Ordering::Relaxed);
     let root = format!("/run/etcdha-render-{}-{call}", std::process::id());
     files::ensure_dir(host.path(&root), 0o700)?;
-    let render = || {
-        let path = host.path(&root).join("kubeadm.json");
-        files::write_atomic(path, config.as_bytes(), 0o600)?;
-        let phase = ["kubeadm", "init", "phase", "control-plane", "all"];
-        let options = ["--rootfs", &root, "--config", "/kubeadm.json"];
-        output(host, &[&phase[..], &options].concat(), RENDER_TIMEOUT)?;
-        let read = |manifest| files::read(host.path(format!("{root}{manifest}")));
-        manifests.iter().map(read).collect()
-    };
-    let rendered = render();
+    let path = host.path(&root).join("kubeadm.json");
+    let done = files::write_atomic(path, config.as_bytes(), 0o600).and_then(|()| work(&root));
     files::remove_tree(host.path(&root))?;
-    rendered
+    done
 }

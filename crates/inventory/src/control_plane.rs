@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use etcdha_model::kubernetes::{ClusterDns, ComponentHealth, ListedNode, ProbeResult, ProxySync};
-use etcdha_model::{Endpoint, Host, NodeName};
+use etcdha_model::{Endpoint, Host, KubernetesVersion, NodeName};
 use serde::{Deserialize, Serialize};
 
 use crate::trials::Trials;
@@ -59,6 +59,9 @@ pub struct ControlPlaneFacts {
     /// The master that alone has the address of an endpoint which is not etcdha's front end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_holder: Option<(NodeName, IpAddr)>,
+    /// The names of all Nodes, by the release of their kubelets.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kubelet_releases: BTreeMap<KubernetesVersion, Vec<String>>,
     /// The Nodes that the cluster file does not name.
     pub undeclared_nodes: Vec<ListedNode>,
     /// The nodes on which a proxy that `apply` has installed does not run, each with these units.

@@ -86,11 +86,11 @@ pub use spec::Section;
 pub use spec::{AddressingStyle, BackupSpec, Interval, KeepSpec, StoreSpec, TimeOfDay};
 pub use spec::{
     ApiserverSpec, CaFiles, CheckedFrontend, CheckedSpec, ClusterSpec, ComponentFile,
-    ComponentSpec, DEFAULT_VIP, DEFAULT_VIP6, Diagnostic, EtcdSpec, ExtraArg, ExtraVolume,
-    Frontend, FrontendSpec, KubeadmSpec, KubernetesSpec, MemberSpec, MemberState, NetworkingSpec,
-    OutsideProxy, PairFiles, PkiFiles, PkiLayout, PkiSpec, Probe, ProbeTrust, ProxyMode, ProxySpec,
-    ResourceList, Resources, Role, ServiceSpec, SpecError, SshSpec, Topology, node_path,
-    tagged_release,
+    ComponentSpec, DEFAULT_VIP, DEFAULT_VIP6, Diagnostic, DrainTimeout, EtcdSpec, ExtraArg,
+    ExtraVolume, Frontend, FrontendSpec, KubeadmSpec, KubernetesSpec, MemberSpec, MemberState,
+    NetworkingSpec, OutsideProxy, PairFiles, PkiFiles, PkiLayout, PkiSpec, Probe, ProbeTrust,
+    ProxyMode, ProxySpec, ResourceList, Resources, Role, ServiceSpec, SpecError, SshSpec, Topology,
+    UpgradeSpec, node_path, tagged_release,
 };
 pub use ssh_destination::{SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination};
 pub use subnets::{Subnets, SubnetsError};

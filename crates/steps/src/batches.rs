@@ -9,8 +9,13 @@ use crate::Step;
 
 /// Returns the first item alone, and the others in batches of a tenth of all, rounded down.
 pub fn batches<T>(items: &[T]) -> impl Iterator<Item = &[T]> {
+    batches_of(items, items.len() / 10)
+}
+
+/// As [`batches`], with a `size` of the caller's choice.
+pub fn batches_of<T>(items: &[T], size: usize) -> impl Iterator<Item = &[T]> {
     let (first, rest) = items.split_at(items.len().min(1));
-    let all = iter::once(first).chain(rest.chunks((items.len() / 10).max(1)));
+    let all = iter::once(first).chain(rest.chunks(size.max(1)));
     all.filter(|batch| !batch.is_empty())
 }
 

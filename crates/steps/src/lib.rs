@@ -19,7 +19,7 @@ mod transient;
 
 pub use actions::*;
 pub use apiserver::{ApiClient, ApiserverTarget, CredentialFiles, EtcdUse};
-pub use batches::{batches, in_batches, together};
+pub use batches::{batches, batches_of, in_batches, together};
 pub use plan::{
     CreatedFile, DataReplacement, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile,
     Reversibility, Step, VotersAfter,

@@ -58,6 +58,7 @@ impl<R> ChangeRequest<R> {
             is_reviewed: false,
             wait_seconds: self.wait_seconds,
             interrupted: None,
+            next_kubernetes: None,
         }
     }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use etcdha_planner::commands::cert_lifetime::renew::RENEW_LEAVES;
 use etcdha_steps::{Action, InitPart, JoinPart, KubeProxyEdit, Plan, Reversibility, Step};
 
 /// A longer list of names ends with the number of the others.
@@ -157,7 +158,9 @@ fn restarts(plan: &Plan) -> Vec<String> {
             Action::EditKubeProxy(change) if change.edit == KubeProxyEdit::Restart => {
                 restarted.push(("kube-proxy", "every node"));
             }
+            Action::RestartKubelet(_) => restarted.push(("the kubelet", on)),
             Action::RestartMember(restart) => {
+                restarted.extend(restart.with_kubelet.then_some(("the kubelet", on)));
                 restarted.push(("etcd", on));
                 if restart.restarts_apiserver() {
                     restarted.push(("the apiserver", on));
@@ -237,6 +240,14 @@ fn irreversible(steps: &[Step]) -> Vec<String> {
             Action::DeleteNode(_) => "deleting the Nodes of {names}, with their labels",
             Action::SetKubeadmState(_) | Action::WaitPublished(_) => {
                 "etcd's --initial-cluster-state=existing"
+            }
+            Action::WaitKubelet(_) => "upgrading the kubelet on {names}",
+            Action::KubeadmUpgrade(_) => "upgrading kubeadm's ConfigMaps",
+            Action::ProveComponent(proof) if proof.release.is_some() => {
+                "upgrading the control plane on {names}"
+            }
+            Action::ReplaceCertificates(replace) if replace.what == RENEW_LEAVES => {
+                "renewing the certificates on {names}"
             }
             Action::WaitRestarted(_) => "restarting etcd on {names}",
             Action::ProveWriteThrough(_) => "restarting the apiserver on {names}",

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::packing::Recipient;
+use etcdha_planner::commands::apply::upgrade::upgrades_cluster;
 use etcdha_planner::commands::release::needs_snapshot;
+use etcdha_steps::Plan;
 use etcdha_workflow::Cluster;
 
 use crate::cli::change::Change;
@@ -43,8 +45,8 @@ impl SnapshotFirst {
         output: &'a Output,
     ) -> Result<Change<'a>, CliError> {
         let interrupted = change.run.interrupted();
-        let is_saved = interrupted.is_some_and(|it| needs_snapshot(&it.plan));
-        if is_saved || !needs_snapshot(&change.plan) {
+        let is_due = |plan: &Plan| needs_snapshot(plan) || upgrades_cluster(plan);
+        if interrupted.is_some_and(|it| is_due(&it.plan)) || !is_due(&change.plan) {
             return Ok(change);
         }
         change

@@ -121,6 +121,9 @@ pub fn empty_setup(spec: &ClusterSpec, facts: &ClusterNodes) -> NodeSetup {
         proxies: Fact::Known(facts.nodes.iter().map(proxy).collect()),
         dns: Fact::Absent,
         components: Fact::Absent,
+        upgrade: Fact::NotCollected,
+        workloads: Fact::NotCollected,
+        renewal: Fact::Absent,
         backup_jobs: Fact::Known(BackupJobs {
             hosts: spec
                 .members

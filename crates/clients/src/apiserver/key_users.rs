@@ -59,14 +59,18 @@ pub(super) fn tokens_of(pod: &Value) -> Vec<MountedToken> {
 /// Returns true if, since its start, an apiserver has accepted a token that its pod should have read
 /// again long before.
 pub async fn has_seen_stale_tokens(access: &ApiAccess) -> Result<bool, ApiError> {
+    let metrics = metrics(access).await?;
+    let mut lines = metrics.lines();
+    let count = lines.find_map(|line| line.strip_prefix("serviceaccount_stale_tokens_total "));
+    Ok(count.is_some_and(|count| count != "0"))
+}
+
+pub(super) async fn metrics(access: &ApiAccess) -> Result<String, ApiError> {
     let request = HttpRequest {
         max_body: MAX_METRICS,
         ..HttpRequest::get("/metrics")
     };
-    let metrics = access.send_checked(request).await?.body;
-    let mut lines = metrics.lines();
-    let count = lines.find_map(|line| line.strip_prefix("serviceaccount_stale_tokens_total "));
-    Ok(count.is_some_and(|count| count != "0"))
+    Ok(access.send_checked(request).await?.body)
 }
 
 /// Lists the DaemonSets as `NAMESPACE/NAME`, each with the images of its containers.

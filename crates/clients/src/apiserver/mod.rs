@@ -19,10 +19,10 @@ mod kube_proxy;
 mod kubeadm_config;
 mod kubeconfig;
 mod lease;
+mod live_pods;
 mod node_list;
 mod nodes;
 mod objects;
-mod older_pods;
 mod pages;
 mod pod;
 mod probes;
@@ -34,6 +34,7 @@ mod rewrite;
 mod saved_labels;
 mod scheduling;
 mod tokens;
+mod upgrade;
 
 pub use access::{ApiAccess, Credentials};
 pub use admission::{admits, webhooks_for};
@@ -52,10 +53,12 @@ pub use kube_proxy::{KubeProxy, sync_in_metrics, sync_with_log};
 pub use kubeadm_config::KubeadmConfigMap;
 pub use kubeconfig::Kubeconfig;
 pub use lease::Lease;
+pub use live_pods::{
+    LivePod, evict, live_pods, pods_in_namespace, pods_older_than_root_ca, pods_on_node,
+};
 pub use node_list::list_nodes;
 pub use nodes::node_state;
 pub use objects::{ProbeObject, StoredForm};
-pub use older_pods::{LivePod, evict, live_pods, pods_older_than_root_ca};
 pub use pages::Pages;
 pub use probes::{
     answers_anonymously, has_network_policies, has_stale_cache, kubernetes_service_addresses,
@@ -71,3 +74,6 @@ pub use saved_labels::{
 };
 pub use scheduling::{has_stopped_reporting, nodes_that_take, some_nodes_that_take};
 pub use tokens::{empty_token_secret, key_id_of, request_token, token_secrets};
+pub use upgrade::{
+    UPGRADE_MARK, exhausted_budgets, marked_nodes, remove_from_service, removed_apis_in_use,
+};

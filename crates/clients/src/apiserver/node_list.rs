@@ -44,6 +44,7 @@ fn rows(table: &Value) -> Option<Vec<ListedNode>> {
     let column = |name: &str| items(&table["columnDefinitions"]).position(|it| it["name"] == name);
     let (name, status) = (column("Name")?, column("Status")?);
     let (roles, address) = (column("Roles")?, column("Internal-IP")?);
+    let version = column("Version")?;
     let row = |row: &Value| {
         let cell = |index: usize| row["cells"][index].as_str();
         let mut roles = cell(roles)?.split(',');
@@ -54,6 +55,7 @@ fn rows(table: &Value) -> Option<Vec<ListedNode>> {
             is_control_plane: roles.any(|role| matches!(role, "control-plane" | "master")),
             is_ready: states.contains(&"Ready"),
             is_cordoned: states.contains(&"SchedulingDisabled"),
+            release: cell(version)?.parse().ok(),
         })
     };
     items(&table["rows"]).map(row).collect()
@@ -90,6 +92,7 @@ mod tests {
             is_control_plane: is_first,
             is_ready: is_first,
             is_cordoned: is_first,
+            release: None,
         };
         let expected = vec![node("m1", "fd00::1", true), node("w1", "", false)];
         assert_eq!(found, Some(expected));

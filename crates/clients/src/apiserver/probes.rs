@@ -22,7 +22,7 @@ const NODE_LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lea
 
 const SERVICE: &str = "/api/v1/namespaces/default/services/kubernetes";
 
-const SERVICE_SLICE: &str =
+pub(super) const SERVICE_SLICE: &str =
     "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
 
 /// Before Kubernetes 1.21, there is only this.

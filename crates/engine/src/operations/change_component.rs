@@ -138,12 +138,16 @@ impl Operation for ProveComponent {
         tokio::select! {
             served = wait(&self.serves, &self.old_processes, context, on, progress) => served,
             () = crash => {
-                let error = StepError::Message(format!("{program} on {on} does not start with the new settings"));
+                let (change, place) = match &self.release {
+                    Some(release) => (release.to_string(), "the cluster file, or in its manifests"),
+                    None => ("the new settings".to_owned(), "the cluster file"),
+                };
+                let error = StepError::Message(format!("{program} on {on} does not start with {change}"));
                 let logged = static_pod::logged_by_pod(node, program);
                 Err(StepError::Pod {
                     error: Box::new(error),
                     reasons: Vec::from_iter(logged.map(|reason| format!("it has logged: {}", reason.text))),
-                    fixes: vec![format!("correct the settings of {program} in the cluster file")],
+                    fixes: vec![format!("correct the settings of {program} in {place}")],
                 })
             }
         }

@@ -1,16 +1,13 @@
 //! Runs the step [`InstallService`].
 
-use std::time::Duration;
-
 use etcdha_host::systemd::systemctl;
-use etcdha_steps::{InstallService, Outcome, PackageManager};
+use etcdha_steps::{InstallService, Outcome};
 
-use super::{Operation, tool};
+use super::Operation;
+use super::package_manager::Packages;
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::error::StepError;
-
-const TIMEOUT: Duration = Duration::from_secs(900);
 
 impl Operation for InstallService {
     async fn run(
@@ -22,25 +19,15 @@ impl Operation for InstallService {
         let node = context.node(on)?;
         let packages: Vec<_> = self.packages.iter().map(String::as_str).collect();
         let unit = format!("{}.service", packages.first().unwrap_or(&""));
-        let run = |command: &[&str]| tool::run(node, command, TIMEOUT, None, progress);
         // Debian starts a server with its example configuration, and nginx would take port 80.
         systemctl(&node.host, &["mask", &unit])?;
-        let installed = match self.manager {
-            PackageManager::AptGet => run(&["apt-get", "update"]).and_then(|()| {
-                let install = [
-                    "DEBIAN_FRONTEND=noninteractive",
-                    "apt-get",
-                    "install",
-                    "--yes",
-                    "--no-install-recommends",
-                    "--option=DPkg::Lock::Timeout=300",
-                ];
-                run(&[&install[..], &packages].concat())
-            }),
-            PackageManager::Dnf => {
-                run(&[&["dnf", "install", "--assumeyes"], &packages[..]].concat())
-            }
-        };
+        let manager = self.manager;
+        let installed = Packages {
+            manager,
+            node,
+            progress,
+        }
+        .install(&packages);
         systemctl(&node.host, &["unmask", &unit])?;
         installed?;
         systemctl(&node.host, &["disable", &unit])?;

@@ -6,7 +6,7 @@ use etcdha_clients::container_runtime::{Pulled, ensure_image};
 use etcdha_host::containerd::IMAGE_TIMEOUT;
 use etcdha_host::files;
 use etcdha_model::request::WorkflowRequest;
-use etcdha_model::{RefusalId, file_text};
+use etcdha_model::{EtcdVersion, RefusalId, file_text};
 use etcdha_steps::{Outcome, PullImage};
 use tokio::time::timeout;
 
@@ -51,9 +51,12 @@ impl Operation for PullImage {
         Err(StepError::Refused {
             id: RefusalId::ImageMissing,
             what: format!("{on} can't get the image {}\n{why}", self.image),
-            fix: format!(
-                "import it there, or pass another with --image to {upgrade} or {downgrade}"
-            ),
+            fix: if EtcdVersion::from_image(&self.image).is_some() {
+                format!("import it there, or pass another with --image to {upgrade} or {downgrade}")
+            } else {
+                "correct kubernetes.version, import it there, or bring it with --packages"
+                    .to_owned()
+            },
         })
     }
 }

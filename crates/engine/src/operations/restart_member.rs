@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::wait_apiserver::INTERVAL;
 use super::write_file::{restore, write};
-use super::{Operation, relayed_restart, static_pod, stop_etcd};
+use super::{Operation, relayed_restart, restart_kubelet, static_pod, stop_etcd};
 use crate::agent_steps::{AgentCall, Work, repeat_if_lost};
 use crate::context::Context;
 use crate::engine::Progress;
@@ -51,7 +51,7 @@ impl Operation for RestartMember {
     async fn undo(&self, context: &Context, on: &str, outcome: &Outcome) -> Result<(), StepError> {
         let node = context.node(on)?;
         let found = node.read(&self.file.path)?;
-        if self.is_repair {
+        if self.is_repair || self.with_kubelet {
             return Ok(());
         }
         if found.is_some_and(|found| FileExpectation::of(&found) == self.file.expect) {
@@ -119,6 +119,10 @@ impl Turn {
     ) -> Result<Outcome, StepError> {
         let (step, on, release) = (&self.step, self.on.as_str(), self.release.as_ref());
         let (node, file, hosts) = (context.node(on)?, &step.file, &context.hosts);
+        if step.with_kubelet {
+            restart_kubelet::restart(context, node, Some((&file.path, release)), progress).await?;
+            return Ok(Outcome::Plain);
+        }
         let text = file.contents.as_bytes();
         let found = node.read(&file.path)?;
         // Only writing a pod's manifest would keep the member down for 10 to 15 s.
@@ -365,6 +369,7 @@ mod tests {
             pauses_writes: false,
             apiserver: None,
             relay: None,
+            with_kubelet: false,
         };
         let is_written = || root.path().join("etcd.yaml").exists();
         let ran = step.run(&mut context, "m1", &drop).await;

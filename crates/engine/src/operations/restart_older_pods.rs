@@ -135,8 +135,8 @@ mod tests {
             uid: name.to_owned(),
             controller: name.get(..1).filter(|it| *it != "-").map(str::to_owned),
             is_ready: true,
-            is_terminating: false,
             is_older: true,
+            ..LivePod::default()
         }
     }
 

@@ -25,10 +25,8 @@ impl Operation for RestartProgram {
         match &self.starter {
             Starter::Unit(unit) => launch(&node.host, "restart", unit)?,
             Starter::Manifest(path) => {
-                let hosts = &context.hosts;
-                if !static_pod::restart_container(hosts, node, path, progress).await? {
-                    static_pod::restart(hosts, node, path, self.in_place, progress).await?;
-                }
+                let in_place = self.in_place || static_pod::restarts_soon(node, path)?;
+                static_pod::restart(&context.hosts, node, path, in_place, progress).await?;
             }
         }
         let is_old = |process: &Process| self.old.contains(&(process.pid, process.started));
@@ -37,7 +35,8 @@ impl Operation for RestartProgram {
             // No process is signalled while the kubelet is down, as it is for a moment when the
             // step before has restarted it.
             if let (Starter::Manifest(path), true) = (&self.starter, runs) {
-                static_pod::end_container(&context.hosts, node, path, is_old, progress).await?;
+                static_pod::end_container(&context.hosts, node, path, None, is_old, progress)
+                    .await?;
             }
             Ok((!runs)
                 .then_some(Outcome::Plain)

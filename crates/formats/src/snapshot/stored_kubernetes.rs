@@ -92,6 +92,7 @@ fn decode(key: &str, value: &[u8]) -> Option<Object> {
         is_control_plane: has_role("control-plane") || has_role("master"),
         is_ready: false,
         is_cordoned: false,
+        release: None,
     }))
 }
 

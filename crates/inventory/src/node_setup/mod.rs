@@ -8,6 +8,7 @@ mod packages;
 mod preparation;
 mod program;
 mod services;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,8 +33,12 @@ pub use program::{BINARY_ON_HOST, HostProgram, OUTSIDE_USR, PACKAGED};
 pub use services::{
     BackupJobs, CarriedArchive, FoundFile, JobHost, ProxyHost, Services, UnitActivity,
 };
+pub use upgrade::{
+    InstalledProgram, ProgramOwner, UpgradeFacts, UpgradeHost, UpgradedComponent, Workloads,
+};
 
 use crate::Fact;
+use crate::certificate_files::CertificateUse;
 
 /// A phase names the parts that it reads, and the collector fills only those.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +52,10 @@ pub enum SetupPart {
     Dns,
     BackupJobs,
     Components,
+    Upgrade,
+    Workloads,
+    /// All certificates of the cluster.
+    Renewal,
     /// `ClusterNodes::newcomers`.
     Newcomers,
     /// What has to be wiped on the absent nodes.
@@ -73,6 +82,9 @@ pub struct NodeSetup {
     pub backup_jobs: Fact<BackupJobs>,
     /// It is absent if no settings are declared or recorded.
     pub components: Fact<ComponentSettings>,
+    pub upgrade: Fact<UpgradeFacts>,
+    pub workloads: Fact<Workloads>,
+    pub renewal: Fact<CertificateUse>,
 }
 
 /// What gives a kubelet its variables.

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 
 use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeadmApi};
 use etcdha_model::kubernetes::{ListedNode, NodeRemoval};
-use etcdha_model::{Endpoint, MemberSpec, NodeName, Role};
+use etcdha_model::{Endpoint, KubernetesVersion, MemberSpec, NodeName, Role};
 use etcdha_steps::{ApiClient, KUBELET_CONF, KubeProxyEdit, Plan};
 use jiff::Timestamp;
 use serde_json::Value;
@@ -47,6 +47,8 @@ pub struct ClusterNodes {
     pub has_tokens: bool,
     /// The Nodes whose labels an earlier run has saved, and not put back yet.
     pub saved_labels: Vec<String>,
+    /// The Nodes whose turn in an upgrade has begun and not ended.
+    pub upgrading: Vec<String>,
     /// The masters and workers that can be reached.
     pub nodes: Vec<NodeFacts>,
     /// The hosts of etcd that can be reached, and whether each was set up.
@@ -146,6 +148,8 @@ pub struct NodeFacts {
     pub frontend: Vec<SocketAddr>,
     /// Which of `KubeadmJoin::MANIFESTS` it has.
     pub manifests: [bool; 3],
+    /// The releases in the images of those, as far as their tags name one.
+    pub releases: [Option<KubernetesVersion>; 3],
     /// True if it has etcd's manifest.
     pub has_etcd: bool,
     /// True if kubeadm has configured its kubelet, even if the join then failed.

@@ -54,6 +54,15 @@ impl KubeletConfiguration {
         Self { fields }
     }
 
+    /// The fields that a node keeps in an upgrade. kubeadm knows the runtime's socket from elsewhere.
+    #[must_use]
+    pub fn kept_in_upgrade(mut self) -> Self {
+        for name in ["apiVersion", "kind", "containerRuntimeEndpoint"] {
+            self.fields.shift_remove(name);
+        }
+        self
+    }
+
     /// Returns the JSON patch that sets its fields. Each is replaced whole, because a map such as
     /// `evictionHard` would otherwise keep entries that the running kubelet does not have.
     pub fn patch(&self) -> String {

@@ -25,6 +25,7 @@ mod merge;
 mod node;
 mod proxy;
 mod release;
+pub mod repository;
 #[cfg(test)]
 mod tests;
 mod user_config;

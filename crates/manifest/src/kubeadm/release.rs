@@ -45,6 +45,8 @@ impl ClusterConfiguration {
     /// Returns the text for a local etcd that runs `image`. A tag holds etcd at that release
     /// through every `kubeadm upgrade`, so none is added where kubeadm's own choice would do.
     ///
+    /// `next` is the release of Kubernetes that is about to take the place of this configuration's.
+    ///
     /// # Errors
     /// Why this kubeadm can't run that image.
     pub fn with_etcd(
@@ -52,8 +54,9 @@ impl ClusterConfiguration {
         image: &str,
         release: &EtcdVersion,
         is_downgrade: bool,
+        next: Option<&KubernetesVersion>,
     ) -> Result<String, String> {
-        let kubernetes = self.version();
+        let kubernetes = next.cloned().or_else(|| self.version());
         let is_from = |minor| kubernetes.as_ref().map(|it| it.at_least(minor));
         if is_from(36) == Some(true) && !release.at_least(3, 6, 0) {
             return Err("kubeadm 1.36 and later write flags that need etcd 3.6".to_owned());
@@ -133,6 +136,7 @@ mod tests {
                 &format!("registry.k8s.io/etcd:{to}-0"),
                 &to.parse().unwrap(),
                 is_downgrade,
+                None,
             )
             .ok()?;
         Some(config.document["etcd"]["local"].clone())

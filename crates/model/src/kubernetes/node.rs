@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::MemberId;
+use crate::{KubernetesVersion, MemberId};
 
 /// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +53,9 @@ pub struct ListedNode {
     /// True if somebody has marked it unschedulable.
     #[serde(default)]
     pub is_cordoned: bool,
+    /// The release that its kubelet has last reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<KubernetesVersion>,
 }
 
 /// A condition under which a kubelet takes no pods.

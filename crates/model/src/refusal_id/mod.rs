@@ -218,6 +218,7 @@ refusal_ids! {
     UnknownMember "unknown-member",
     UnknownServer "unknown-server",
     UpdateByHand "update-by-hand",
+    UpgradeUnsupported "upgrade-unsupported",
     UserNeeded "user-needed",
     UserUnknown "user-unknown",
     V2Data "v2-data",

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::components::{ComponentFile, ComponentSpec, ExtraVolume};
 use super::etcd::ExtraArg;
+use super::upgrade::UpgradeSpec;
 use crate::{Endpoint, Host, KubernetesVersion, Subnets};
 
 /// Port of kube-apiserver that kubeadm sets.
@@ -95,7 +96,7 @@ impl ApiserverSpec {
 #[serde(rename_all = "camelCase")]
 #[schemars(deny_unknown_fields)]
 pub struct KubernetesSpec {
-    /// The release that runs, such as `v1.31.2`.
+    /// The release to run, such as `v1.31.2`. If it is newer, etcdha apply upgrades the cluster.
     #[schemars(
         with = "Option<String>",
         regex(pattern = r"^v?1\.[0-9]+\.[0-9]+([-+].+)?$")
@@ -105,6 +106,9 @@ pub struct KubernetesSpec {
     pub image_repository: Option<String>,
     /// How kube-proxy forwards to services. Default: kube-proxy's own choice.
     pub proxy_mode: Option<ProxyMode>,
+    /// How the nodes are upgraded.
+    #[schemars(default)]
+    pub upgrade: UpgradeSpec,
 }
 
 /// Your own settings for kubeadm.

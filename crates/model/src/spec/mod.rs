@@ -38,6 +38,7 @@ mod schema_frontend;
 mod sections;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod written;
 mod yaml;
 
@@ -54,6 +55,7 @@ pub use kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec,
 pub use pki::{CaFiles, PairFiles, PkiFiles, PkiLayout, PkiSpec};
 pub use proxy::{OutsideProxy, ProxySpec};
 pub use sections::Section;
+pub use upgrade::{DrainTimeout, UpgradeSpec};
 
 /// `apiVersion` of the cluster file.
 pub(super) const API_VERSION: &str = "etcdha.dev/v1alpha1";

@@ -10,7 +10,7 @@ use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 use super::parse_backup::{self, BACKUP, KEEP, STORE};
 use super::parse_components::{self, COMPONENT};
 use super::parse_frontend::{self, FRONTEND, boolean};
-use super::parse_kubernetes::{self, APISERVER, KUBEADM, KUBERNETES, NETWORKING};
+use super::parse_kubernetes::{self, APISERVER, KUBEADM, KUBERNETES, NETWORKING, UPGRADE};
 use super::pki::{CaFiles, PairFiles, PkiFiles, PkiLayout, PkiSpec};
 use super::proxy::PROXY;
 use super::reader::{self, Reader, Section};
@@ -28,6 +28,7 @@ pub(super) const KEYS: &[(&str, &[&str])] = &[
     ("members[]", MEMBER),
     ("pki", PKI),
     ("kubernetes", KUBERNETES),
+    ("kubernetes.upgrade", UPGRADE),
     ("kubeadm", KUBEADM),
     ("networking", NETWORKING),
     ("apiserver", APISERVER),

@@ -3,6 +3,7 @@
 use super::kubernetes::{ApiserverSpec, KubernetesSpec, NetworkingSpec, ProxyMode};
 use super::parse::{port, set, texts};
 use super::reader::{Reader, Section};
+use super::upgrade::UpgradeSpec;
 
 /// Keys of the section `apiserver`.
 pub(super) const APISERVER: &[&str] = &[
@@ -15,7 +16,9 @@ pub(super) const APISERVER: &[&str] = &[
     "encryptSecrets",
 ];
 /// Keys of the section `kubernetes`.
-pub(super) const KUBERNETES: &[&str] = &["version", "imageRepository", "proxyMode"];
+pub(super) const KUBERNETES: &[&str] = &["version", "imageRepository", "proxyMode", "upgrade"];
+/// Keys of the section `kubernetes.upgrade`.
+pub(super) const UPGRADE: &[&str] = &["batchSize", "drainTimeout", "mastersOnly"];
 /// Keys of the section `kubeadm`.
 pub(super) const KUBEADM: &[&str] = &["config"];
 /// Keys of the section `networking`.
@@ -45,6 +48,17 @@ pub(super) fn kubernetes(reader: &mut Reader<'_>, root: &Section<'_>) -> Kuberne
         version: section.parsed(reader, "version", RELEASE),
         image_repository: section.text(reader, "imageRepository"),
         proxy_mode: section.choice(reader, "proxyMode", &modes),
+        upgrade: upgrade(reader, &section),
+    }
+}
+
+fn upgrade(reader: &mut Reader<'_>, kubernetes: &Section<'_>) -> UpgradeSpec {
+    let section = reader.section("kubernetes.upgrade", kubernetes.get("upgrade"), UPGRADE);
+    let masters_only = super::parse_frontend::boolean(reader, &section, "mastersOnly");
+    UpgradeSpec {
+        batch_size: section.parsed(reader, "batchSize", "a number of workers, from 1 to 65535"),
+        drain_timeout: section.parsed(reader, "drainTimeout", "a duration such as 15m, or 0"),
+        masters_only: masters_only.unwrap_or_default(),
     }
 }
 

@@ -4,12 +4,13 @@ use super::cluster::ClusterSpec;
 use super::components::ComponentSpec;
 use super::kubernetes::{ApiserverSpec, NetworkingSpec, ProxyMode};
 use super::render::{Text, list, scalar};
+use super::upgrade::UpgradeSpec;
 
 pub(super) fn kubernetes(text: &mut Text, spec: &ClusterSpec) {
     let kubernetes = &spec.kubernetes;
     text.heading("Kubernetes, as kubeadm sets it up.");
     text.line("kubernetes:");
-    text.note("The release of Kubernetes.");
+    text.note("The release of Kubernetes. To upgrade, set a newer one and run etcdha apply.");
     text.optional("version", kubernetes.version.as_ref(), "v1.31.2");
     text.note("Where its images come from, if not from kubeadm's registry.");
     let repository = kubernetes.image_repository.as_deref().map(scalar);
@@ -17,6 +18,7 @@ pub(super) fn kubernetes(text: &mut Text, spec: &ClusterSpec) {
     text.note("kube-proxy: iptables, ipvs or nftables.");
     let mode = kubernetes.proxy_mode.map(ProxyMode::as_str);
     text.optional("proxyMode", mode, "nftables");
+    upgrade(text, &kubernetes.upgrade);
     if let Some(config) = &spec.kubeadm.config {
         text.line("kubeadm:");
         text.field("config", scalar(&config.to_string_lossy()), false);
@@ -39,6 +41,18 @@ pub(super) fn kubernetes(text: &mut Text, spec: &ClusterSpec) {
             );
             volumes_and_files(text, component);
         }
+    }
+}
+
+fn upgrade(text: &mut Text, upgrade: &UpgradeSpec) {
+    let fields = [
+        upgrade.batch_size.map(|size| format!("batchSize: {size}")),
+        (upgrade.drain_timeout).map(|limit| format!("drainTimeout: {limit}")),
+        upgrade.masters_only.then(|| "mastersOnly: true".to_owned()),
+    ];
+    let fields = Vec::from_iter(fields.into_iter().flatten());
+    if !fields.is_empty() {
+        text.field("upgrade", format_args!("{{{}}}", fields.join(", ")), false);
     }
 }
 

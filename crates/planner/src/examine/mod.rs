@@ -12,6 +12,7 @@ pub mod declared_members;
 pub mod diagnose;
 pub mod doctor;
 mod drift;
+mod kubernetes_releases;
 mod member_problems;
 mod member_row;
 pub mod next_start;

@@ -64,6 +64,11 @@ impl Overview {
         if !overview.apiservers.is_empty() {
             overview.leases = inventory.leases.known().cloned().unwrap_or_default();
         }
+        if let Some(plane) = &mut overview.control_plane {
+            plane
+                .notes
+                .extend(super::kubernetes_releases::findings(inventory));
+        }
         overview.join_renewals();
         Some(overview)
     }

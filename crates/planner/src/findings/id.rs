@@ -281,6 +281,10 @@ finding_ids! {
     JoinFails "join-fails" Kubernetes Warning;
     /// `kubeadm upgrade` has dropped a flag from the manifest of an apiserver that now fails.
     FlagsDropped "flags-dropped" Kubernetes Warning;
+    /// The apiservers and the kubelets do not all run the same release.
+    KubernetesReleasesDiffer "kubernetes-releases-differ" Kubernetes Notice;
+    /// An apiserver runs a newer release than the cluster file names, as after `kubeadm upgrade`.
+    KubernetesReleaseNotInFile "kubernetes-release-not-in-file" Kubernetes Notice;
     /// Somebody has drained an apiserver in a front end.
     DrainedByHand "drained-by-hand" Kubernetes Notice;
     /// The cluster has an endpoint that is meant to outlive any master, but does not.

@@ -31,6 +31,10 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
     spec.kubernetes
         .version
         .take_if(|version| !api.is_read_by(version));
+    // Before an upgrade, etcd's release must suit the old kubeadm.
+    if let Some((declared, running)) = spec.kubernetes.version.as_mut().zip(live.version()) {
+        *declared = running.min(declared.clone());
+    }
     let request = KubeadmRequest {
         spec: &spec,
         kind: KubeadmKind::Cluster,

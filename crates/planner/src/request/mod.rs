@@ -78,6 +78,8 @@ pub struct Options {
     pub wait_seconds: u64,
     /// The run that is continued.
     pub interrupted: Option<Box<Receipt>>,
+    /// The release of Kubernetes to which the same run goes on to upgrade.
+    pub next_kubernetes: Option<etcdha_model::KubernetesVersion>,
 }
 
 impl Options {

@@ -29,6 +29,18 @@ pub struct NodesRequest {
     pub repaired: Option<Vec<NodeName>>,
 }
 
+impl crate::Planning<NodesRequest> {
+    /// Returns the options for a phase in which members or apiservers take turns.
+    pub(crate) fn options(&self) -> crate::Options {
+        crate::Options {
+            allow_quorum_risk: self.allows_pause,
+            is_reviewed: self.is_reviewed,
+            wait_seconds: self.wait_seconds,
+            ..crate::Options::default()
+        }
+    }
+}
+
 /// The files on the operator's machine that the cluster file names.
 #[derive(Clone, Debug, Default)]
 pub struct Inputs {

@@ -149,6 +149,7 @@ impl RollingCluster {
             allow_quorum_risk: self.options.allow_quorum_risk,
             is_reviewed: self.options.is_reviewed,
             api_pause,
+            is_upgrade: self.options.next_kubernetes.is_some(),
             ..Policy::default()
         };
         Rolling::new(situation, policy)

@@ -83,6 +83,9 @@ pub struct Policy {
     /// The operator has accepted `--force-new-cluster` with `--ignore-lint`.
     pub accepts_force_flag: bool,
     pub api_pause: ApiPause,
+    /// Kubernetes is being upgraded. Its apiservers then leave their Service and stop, which is slower
+    /// than a relay, but lets no request of a pod fail.
+    pub is_upgrade: bool,
 }
 
 /// What happens if the only apiserver that serves depends on the member whose turn it is.

@@ -33,6 +33,8 @@ pub struct Restart<'a> {
     pub proofs: Vec<Action>,
     /// True if an apiserver that depends on the member needs a restart of its own.
     pub with_apiserver: bool,
+    /// True if the host's kubelet restarts with its whole control plane, and the files stay as they are.
+    pub with_kubelet: bool,
 }
 
 impl<'a> Restart<'a> {
@@ -59,6 +61,7 @@ impl<'a> Restart<'a> {
             preparations: Vec::new(),
             proofs: Vec::new(),
             with_apiserver: false,
+            with_kubelet: false,
         }
     }
 }
@@ -74,22 +77,28 @@ impl Rolling<'_> {
             .or(releases.running)
             .filter(|_| restart.new_release.is_some());
         let database = restart.setup.database(self.situation.spec, restart.name);
+        let surroundings = self.situation.surroundings;
+        let dependent = if restart.with_kubelet {
+            surroundings.apiserver(restart.name)
+        } else {
+            surroundings.dependent_apiserver(restart.name)
+        };
         let mut turn = Turn {
             name: restart.name,
+            apiserver: dependent,
             member: restart.member,
             preparations: restart.preparations,
             work: Vec::new(),
             proofs: restart.proofs,
         };
-        let surroundings = self.situation.surroundings;
         let pauses_writes = self.quorum.voters < VOTERS_FOR_A_TURN;
-        let dependent = surroundings.dependent_apiserver(restart.name);
         turn.proofs
             .extend(dependent.map(|it| Action::WaitApiserver(it.wait.clone())));
         // Only a kubelet needs the apiserver out of the way; systemd restarts etcd anyway.
-        let dependent = dependent.filter(|_| restart.restarted_by == RestartedBy::Kubelet);
-        let relayed =
-            dependent.filter(|it| it.can_be_relayed && !restart.with_apiserver && !pauses_writes);
+        let dependent = dependent
+            .filter(|_| restart.restarted_by == RestartedBy::Kubelet && !restart.with_kubelet);
+        let must_stop = restart.with_apiserver || pauses_writes || self.policy.is_upgrade;
+        let relayed = dependent.filter(|it| it.can_be_relayed && !must_stop);
         turn.proofs.extend(
             dependent
                 .and_then(Apiserver::after_restart)
@@ -114,6 +123,7 @@ impl Rolling<'_> {
                 pauses_writes,
                 apiserver: dependent.map(|it| it.wait.file.clone()),
                 relay: relayed.map(|it| it.wait.etcd.clone()),
+                with_kubelet: restart.with_kubelet,
             })));
         if let Some(command) = by_hand {
             let commands = vec![command];
@@ -176,6 +186,7 @@ pub(crate) fn start_with_release(
         pauses_writes: false,
         apiserver: None,
         relay: None,
+        with_kubelet: false,
     };
     Ok((start, wait))
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use etcdha_model::etcd::{MemberView, QuorumStatus, Voters};
 use etcdha_model::{Host, MemberId, NodeName, Refusal};
-use etcdha_steps::{Action, MoveLeader, Plan, SetDrained, Target, VerifyMembers};
+use etcdha_steps::{Action, LeaveService, MoveLeader, Plan, SetDrained, Target, VerifyMembers};
 
 use super::{ApiPause, Apiserver, Policy, Situation};
 use crate::guards::health::require_quorum;
@@ -33,6 +33,8 @@ pub struct Rolling<'a> {
 pub(super) struct Turn<'a> {
     pub(super) name: &'a NodeName,
     pub(super) member: &'a MemberView,
+    /// The apiserver that does not serve during the work.
+    pub(super) apiserver: Option<&'a Apiserver>,
     /// The steps for which the member and its apiserver still serve.
     pub(super) preparations: Vec<Action>,
     /// The steps during which the member serves nothing.
@@ -98,6 +100,11 @@ impl<'a> Rolling<'a> {
         self.is_verified = true;
     }
 
+    /// Records that the steps so far leave a member's Node ready and open.
+    pub fn expect_ready_node(&mut self, member: &MemberView) {
+        self.at_risk.retain(|id| *id != member.info.id);
+    }
+
     /// Adds a turn in which a member keeps running, but serves nothing during `work`.
     pub fn pause(
         &mut self,
@@ -108,6 +115,7 @@ impl<'a> Rolling<'a> {
         self.add_turn(Turn {
             name,
             member,
+            apiserver: self.situation.surroundings.dependent_apiserver(name),
             preparations: Vec::new(),
             work: Vec::from_iter(work),
             proofs: Vec::new(),
@@ -131,9 +139,9 @@ impl<'a> Rolling<'a> {
         for action in turn.preparations {
             self.push(name, action);
         }
-        let apiserver = self.situation.surroundings.dependent_apiserver(name);
-        self.drained(apiserver, |rolling| {
+        self.drained(turn.apiserver, |rolling| {
             rolling.move_leader_away(turn.member);
+            rolling.leave_service(turn.apiserver);
             for action in turn.work {
                 let step = with_voters(rolling.without_one(), name, action);
                 rolling.plan.steps.push(step);
@@ -169,6 +177,25 @@ impl<'a> Rolling<'a> {
         };
         self.leader = transfer.to;
         self.push(Target::Cluster, Action::MoveLeader(transfer));
+    }
+
+    /// In an upgrade, adds the step that keeps pods away from an apiserver. The next one must stop it.
+    pub fn leave_service(&mut self, apiserver: Option<&Apiserver>) {
+        let Some(apiserver) = apiserver.filter(|it| it.is_ready && self.policy.is_upgrade) else {
+            return;
+        };
+        let (target, etcd) = (&apiserver.wait.target, apiserver.wait.etcd.clone());
+        if self
+            .situation
+            .surroundings
+            .has_apiserver_besides(&target.name)
+        {
+            let leave = LeaveService {
+                target: target.clone(),
+                etcd,
+            };
+            self.push(&target.name, Action::LeaveService(leave));
+        }
     }
 
     /// Adds steps during which the front ends send no new connection to an apiserver.

@@ -25,6 +25,7 @@ mod restoring;
 mod services;
 #[cfg(test)]
 pub(crate) mod tests;
+mod upgrade;
 mod wiping;
 
 use etcdha_inventory::{Fact, Inventory};
@@ -187,6 +188,11 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::SetConfigMapServer(_)
             | Action::MarkMaster(_)
             | Action::KubeadmReset(_)
+            | Action::KubeadmUpgrade(_)
+            | Action::DrainNode(_)
+            | Action::UncordonNode(_)
+            | Action::WaitKubelet(_)
+            | Action::LeaveService(_)
             | Action::DeleteNode(_)
             | Action::RestoreLabels(_)
             | Action::DeleteTokens(_) => {}
@@ -207,6 +213,7 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::CopySecret(_)
             | Action::InstallProgram(_)
             | Action::InstallFiles(_)
+            | Action::InstallRelease(_)
             | Action::EnableUnit(_)
             | Action::ImportImages(_)
             | Action::FirstSnapshot(_)
@@ -252,7 +259,9 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::RemoveUpload(_)
             | Action::ReplaceAddress(_)
             | Action::AllowKubeletAccess(_)
-            | Action::DrainNode(_)
+            | Action::FetchRelease(_)
+            | Action::RemoveSparePrograms(_)
+            | Action::RestartKubelet(_)
             | Action::ReleaseLeadership(_)
             | Action::PullImage(_)
             | Action::JoinWithToken(_)
@@ -301,7 +310,7 @@ impl<F: CommandFacts> Simulator<F> {
                 .installed_release()
                 .filter(|_| restart.old_release.is_some() || was_down);
         }
-        if restart.apiserver.is_some() {
+        if restart.apiserver.is_some() || restart.with_kubelet {
             for row in self.inventory.apiservers.known_mut().into_iter().flatten() {
                 if node.as_ref().is_some_and(|name| name.as_str() == row.node) {
                     row.ready = Err(STARTING.to_owned());

@@ -4,13 +4,16 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::NodeSetup;
 use etcdha_steps::{Action, JoinPart, Step};
 
-use super::{CommandFacts, certificates, components, kubernetes, node_of, preparation, services};
+use super::{
+    CommandFacts, certificates, components, kubernetes, node_of, preparation, services, upgrade,
+};
 
 impl CommandFacts for NodeSetup {
     fn follow(&mut self, step: &Step, inventory: &mut Inventory) {
         let node = node_of(step);
         let on = node.as_ref();
         if let Some(name) = on {
+            upgrade::on_hosts(self, name, &step.action);
             preparation::apply(self, name, &step.action);
             services::apply(self, name, &step.action, inventory.collected_at);
         }

@@ -13,12 +13,15 @@ use etcdha_steps::{
     SetConfigMapServer, SetDrained, SetServer, Step, Target, WriteFile,
 };
 
-use super::{CommandFacts, kubernetes, node_of, services};
+use super::{CommandFacts, kubernetes, node_of, services, upgrade};
 
 impl CommandFacts for ClusterNodes {
     fn follow(&mut self, step: &Step, inventory: &mut Inventory) {
         let node = node_of(step);
         let on = node.as_ref();
+        if let Some(name) = on {
+            upgrade::on_nodes(self, inventory, name, &step.action);
+        }
         match &step.action {
             Action::WriteFile(file) if step.on != Target::Operator => {
                 balance(self, on, file);
@@ -193,6 +196,7 @@ pub(super) fn join(
         is_control_plane: false,
         is_ready: true,
         is_cordoned: false,
+        release: None,
     });
 }
 

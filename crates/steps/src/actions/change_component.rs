@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use etcdha_model::KubernetesVersion;
 use serde::{Deserialize, Serialize};
 
 use super::Description;
@@ -47,6 +48,9 @@ pub struct ProveComponent {
     pub serves: Serves,
     /// The IDs of the processes that ran before the change.
     pub old_processes: Vec<u32>,
+    /// Its new release, if the change is an upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<KubernetesVersion>,
 }
 
 impl Serves {

@@ -39,7 +39,7 @@ pub enum KubeProxyEdit {
         /// A master's address, or `None` to remove the alias.
         address: Option<IpAddr>,
     },
-    /// It runs the release of the masters again, after a restore has brought back an older one.
+    /// It runs the release of the masters, after their upgrade or a restore of older data.
     Image { from: String, to: String },
     /// Only the restart becomes due. A pod has a copy of `/etc/hosts` from its start.
     Restart,

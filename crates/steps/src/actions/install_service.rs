@@ -17,7 +17,7 @@ pub struct InstallService {
 }
 
 /// A program that installs packages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PackageManager {
     /// Debian's and Ubuntu's.

@@ -30,6 +30,7 @@ mod enable_downgrade;
 mod enable_unit;
 mod encrypt_secrets;
 mod expectation;
+mod fetch_release;
 mod first_segment;
 mod first_snapshot;
 mod force_raft_snapshot;
@@ -38,6 +39,7 @@ mod install_ca;
 mod install_files;
 mod install_key;
 mod install_program;
+mod install_release;
 mod install_service;
 mod join_with_token;
 mod keep_directory;
@@ -45,7 +47,9 @@ mod kubeadm_files;
 mod kubeadm_init;
 mod kubeadm_join;
 mod kubeadm_reset;
+mod kubeadm_upgrade;
 mod kubeadm_write;
+mod leave_service;
 mod make_ca;
 mod make_leaves;
 mod make_requests;
@@ -73,6 +77,7 @@ mod remove_upload;
 mod replace_address;
 mod replace_certificates;
 mod repoint_apiserver;
+mod restart_kubelet;
 mod restart_member;
 mod restart_older_pods;
 mod restart_program;
@@ -157,12 +162,13 @@ pub use delete_secrets::DeleteSecrets;
 pub use delete_tokens::DeleteTokens;
 pub use disarm::Disarm;
 pub use display::{counted, duration, file_name};
-pub use drain_node::DrainNode;
+pub use drain_node::{DrainNode, UncordonNode};
 pub use edit_kube_proxy::{EditKubeProxy, KubeProxyEdit};
 pub use enable_downgrade::EnableDowngrade;
 pub use enable_unit::EnableUnit;
 pub use encrypt_secrets::EncryptSecrets;
 pub use expectation::{FileExpectation, sha256};
+pub use fetch_release::FetchRelease;
 pub use first_segment::FirstSegment;
 pub use first_snapshot::FirstSnapshot;
 pub use force_raft_snapshot::ForceRaftSnapshot;
@@ -171,6 +177,7 @@ pub use install_ca::{CaTarget, InstallCa};
 pub use install_files::{FileToInstall, InstallFiles};
 pub use install_key::InstallKey;
 pub use install_program::InstallProgram;
+pub use install_release::{InstallRelease, RemoveSparePrograms};
 pub use install_service::{InstallService, PackageManager};
 pub use join_with_token::{JoinToken, JoinWithToken};
 pub use keep_directory::KeepDirectory;
@@ -178,7 +185,9 @@ pub use kubeadm_files::{KUBEADM_LEAVES, KUBECONFIGS, needs_content};
 pub use kubeadm_init::{FirstMember, InitFiles, InitPart, JointStart, KubeadmInit};
 pub use kubeadm_join::{JoinPart, KubeadmJoin};
 pub use kubeadm_reset::KubeadmReset;
+pub use kubeadm_upgrade::{KubeadmUpgrade, UpgradePart};
 pub use kubeadm_write::KubeadmWrite;
+pub use leave_service::LeaveService;
 pub use make_ca::CaIssue;
 pub use make_leaves::{LeafIssue, LeafParams, MakeLeaves};
 pub use make_requests::{MakeRequests, RequestIssue};
@@ -206,6 +215,7 @@ pub use remove_upload::RemoveUpload;
 pub use replace_address::ReplaceAddress;
 pub use replace_certificates::{NewKey, ReplaceCertificates};
 pub use repoint_apiserver::Repoint;
+pub use restart_kubelet::{RestartKubelet, WaitKubelet};
 pub use restart_member::RestartMember;
 pub use restart_older_pods::RestartOlderPods;
 pub use restart_program::{RestartProgram, Starter};
@@ -478,6 +488,22 @@ actions! {
     EditKubeProxy(EditKubeProxy),
     /// Evicts the pods of a Node.
     DrainNode(DrainNode),
+    /// Lets a Node take pods again after its upgrade.
+    UncordonNode(UncordonNode),
+    /// Downloads the packages of a release of Kubernetes.
+    FetchRelease(FetchRelease),
+    /// Replaces a program of Kubernetes.
+    InstallRelease(InstallRelease),
+    /// Removes the copies that `InstallRelease` has kept.
+    RemoveSparePrograms(RemoveSparePrograms),
+    /// Runs some phases of `kubeadm upgrade`.
+    KubeadmUpgrade(KubeadmUpgrade),
+    /// Takes an apiserver out of the Service `kubernetes` for some seconds.
+    LeaveService(LeaveService),
+    /// Restarts a kubelet with the static pods of its control plane.
+    RestartKubelet(RestartKubelet),
+    /// Waits until a Node is ready with a release.
+    WaitKubelet(WaitKubelet),
     /// Runs `kubeadm reset`.
     KubeadmReset(KubeadmReset),
     /// Deletes the Node object of a host that has no kubelet any more.

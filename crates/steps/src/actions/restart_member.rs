@@ -51,10 +51,16 @@ pub struct RestartMember {
     /// How that apiserver reaches etcd, if it is to go on serving through another member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<EtcdUse>,
+    /// True if the files stay as they are, and the host's kubelet restarts with its whole control plane.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub with_kubelet: bool,
 }
 
 impl fmt::Display for RestartMember {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.with_kubelet {
+            return f.write_str("restart the kubelet, etcd and the control plane");
+        }
         if let Some(unit) = &self.unit
             && self.file.expect.is_recorded_as(&self.file.contents)
         {
@@ -86,7 +92,7 @@ impl Description for RestartMember {
 impl RestartMember {
     /// True if the host's apiserver is sure to get a new process.
     pub fn restarts_apiserver(&self) -> bool {
-        self.apiserver.is_some() && self.relay.is_none()
+        self.with_kubelet || (self.apiserver.is_some() && self.relay.is_none())
     }
 
     /// Checks that a rollback may start the old release. `needed` is the oldest minor release that

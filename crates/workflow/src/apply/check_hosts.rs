@@ -46,7 +46,7 @@ pub(crate) async fn survey(
     let timeout = request.access.timeout;
     checks.balancers = Box::pin(balancers::observe(spec, facts, &checks.ways, timeout)).await?;
     checks.without_kubelet = without_kubelet(request, facts).await;
-    let needs_kubectl = !request.inputs.addons.is_empty() || facts.leaving().next().is_some();
+    let needs_kubectl = !request.inputs.addons.is_empty();
     if let Some(source) = spec.member(&facts.source).filter(|_| needs_kubectl) {
         checks.has_kubectl = Fact::Known(kubeadm::has_kubectl(&spec.host(source))?);
     }

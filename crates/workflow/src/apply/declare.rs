@@ -15,10 +15,10 @@ use etcdha_planner::commands::apply::facts::no_apiserver;
 use etcdha_planner::frontend_files::CONFIG_DIR;
 use etcdha_steps::WriteFile;
 
+use super::ApplyRequest;
 use super::endpoint::observe_name;
-use super::observe::find_source;
-use super::{ApplyRequest, preflight};
 use crate::config::writable::ensure_writable;
+use crate::hosts::answering;
 use crate::hosts::ca_location::ca_files;
 use crate::{Cluster, ObserveError};
 
@@ -35,8 +35,9 @@ impl Surroundings {
     /// Asks a cluster that serves.
     pub(super) async fn observe(request: &ApplyRequest) -> Result<Self, ObserveError> {
         let spec = &request.spec;
-        let reachable = preflight::reachable(spec);
-        let (node, _, access) = find_source(spec, &reachable, request.access.timeout).await?;
+        let reachable = answering::reachable(spec);
+        let (node, _, access) =
+            answering::find_source(spec, &reachable, request.access.timeout).await?;
         let mut anonymous = access.clone();
         anonymous.credentials.identity = None;
         anonymous.credentials.token = None;

@@ -23,8 +23,9 @@ use etcdha_planner::kubeadm_config::update::Observed;
 use etcdha_planner::member_files::etcd_manifest;
 use etcdha_steps::{KUBELET_CONF, Plan, UpdateKubeadmConfig};
 
-use super::{ApplyRequest, observe, preflight, setup};
+use super::{ApplyRequest, observe, setup};
 use crate::collect::observe_kubernetes;
+use crate::hosts::answering;
 use crate::hosts::ca_location::fall_back_to_copy;
 use crate::hosts::{applied, identity};
 use crate::kubeadm::update::etcd_pods;
@@ -227,7 +228,7 @@ impl EndingRun {
     /// includes a master without its member. A host that can't be reached stays.
     fn with_joined_hosts(&self, needs_member: bool) -> Result<ApplyRequest, ObserveError> {
         let mut spec = self.request.spec.clone();
-        let reachable = preflight::reachable(&self.request.spec);
+        let reachable = answering::reachable(&self.request.spec);
         let is_judged_as_member = |member: &&MemberSpec| {
             member.roles.contains(&Role::Etcd)
                 && (needs_member || !member.roles.contains(&Role::ControlPlane))

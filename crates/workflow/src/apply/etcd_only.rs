@@ -15,7 +15,8 @@ use etcdha_planner::commands::apply::stage::Stage;
 use etcdha_planner::commands::apply::{ApplyFacts, create, etcd_only, order};
 
 use super::create::{Creation, etcd};
-use super::{ApplyRequest, Course, Planned, absent, declare, fields, observe, phase, preflight};
+use super::{ApplyRequest, Course, Planned, absent, declare, fields, observe, phase};
+use crate::hosts::answering;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::member::phases::MemberChange;
 use crate::node::check::{SlowProbes, observe_hosts};
@@ -85,7 +86,7 @@ pub(crate) async fn plan_change(
         // This waits for the member whose turn it was.
         maintenance::observe(&request.rolling(), &access).await?;
     }
-    let hosts = observe::etcd_hosts(spec, &preflight::reachable(spec))?;
+    let hosts = observe::etcd_hosts(spec, &answering::reachable(spec))?;
     let absent = absent::without_kubernetes(&request)?;
     let observed = ApplyFacts::new(request.collect_members(&order::NEEDS, &access)?, None);
     let differing_fields = fields::check(&request, &observed, is_new)?;

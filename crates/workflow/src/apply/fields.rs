@@ -10,7 +10,8 @@ use etcdha_planner::commands::apply::{ApplyFacts, fields};
 use etcdha_steps::KubeadmJoin;
 use jiff::Timestamp;
 
-use super::{ApplyRequest, preflight};
+use super::ApplyRequest;
+use crate::hosts::answering;
 use crate::hosts::etcd_setup::read_setup;
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -60,7 +61,7 @@ pub(super) fn why_not_found(spec: &Cluster) -> Option<Refusal> {
 }
 
 fn reachable_with(spec: &Cluster, role: Role) -> Vec<&MemberSpec> {
-    let mut members = preflight::reachable(spec);
+    let mut members = answering::reachable(spec);
     members.retain(|member| member.roles.contains(&role));
     members
 }

@@ -33,6 +33,7 @@ pub(crate) mod setup;
 pub(crate) mod shared_files;
 mod still_used;
 mod survey;
+mod upgrade;
 mod verify;
 mod wipe;
 
@@ -165,6 +166,7 @@ impl ApplyRequest {
         OrderRequest {
             add: self.add.request.clone(),
             is_new,
+            may_upgrade: !is_new && !self.is_restoring && self.repaired.is_none(),
             was_restarting: was_restarting(&self.add),
             remove_again: self.remove_again.clone(),
         }

@@ -1,11 +1,10 @@
 //! Collects the facts for `apply` from Kubernetes and the hosts. Read-only.
 
 use std::path::Path;
-use std::time::Duration;
 
 use etcdha_clients::apiserver::{
-    ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, config_map_entry,
-    ensure_ready_with_retries, list_nodes, nodes_with_saved_labels,
+    ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, config_map_entry, list_nodes,
+    marked_nodes, nodes_with_saved_labels,
 };
 use etcdha_engine::{is_left_empty, load_credentials};
 use etcdha_host::files::{self, FileError};
@@ -17,10 +16,10 @@ use etcdha_inventory::matching::is_node_of;
 use etcdha_inventory::nodes::{
     ClusterNodes, ConfigMapFacts, KubeProxyFacts, NODE_CA, NameUse, Newcomers, NodeFacts, is_node,
 };
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::kubeadm::server_of;
 use etcdha_model::kubernetes::{ListedNode, config_map_path};
 use etcdha_model::{MemberSpec, Role, Topology, file_text};
-use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::commands::apply::facts::{
     kubeadm, needs_restart_for_proxy, no_apiserver, unreadable_kubeconfig,
@@ -34,8 +33,9 @@ use etcdha_steps::{
 use zeroize::Zeroizing;
 
 use super::resolve::name_use;
-use super::{ApplyRequest, absent, preflight};
+use super::{ApplyRequest, absent};
 use crate::frontend::install::installed_addresses;
+use crate::hosts::answering;
 use crate::hosts::files::kubeconfig_server;
 use crate::hosts::kubelet;
 use crate::{Cluster, ObserveError, Refusal};
@@ -48,8 +48,9 @@ const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 /// Observes the cluster, whose hosts have passed the identity check.
 pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, ObserveError> {
     let spec = &request.spec;
-    let members = preflight::reachable(spec);
-    let (source, api, access) = find_source(spec, &members, request.access.timeout).await?;
+    let members = answering::reachable(spec);
+    let (source, api, access) =
+        answering::find_source(spec, &members, request.access.timeout).await?;
     let addons = config_map_path("kube-system", ApplyAddon::RECORD);
     let [namespace, name, key] = PublishFrontend::LOCATION;
     let (
@@ -59,6 +60,7 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
         addons,
         has_tokens,
         saved_labels,
+        upgrading,
         published_frontend,
     ) = tokio::try_join!(
         KubeadmConfigMap::read(&access),
@@ -67,6 +69,7 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
         access.object(&addons),
         BootstrapToken::any_exists(&access),
         nodes_with_saved_labels(&access),
+        marked_nodes(&access),
         config_map_entry(&access, namespace, name, key),
     )
     .map_err(|error| no_apiserver(&[error.to_string()]))?;
@@ -106,6 +109,7 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, Obse
         other_nodes,
         has_tokens,
         saved_labels,
+        upgrading,
         published_frontend,
         nodes,
     })
@@ -143,44 +147,6 @@ pub(super) fn etcd_hosts(
         Ok(((*member).clone(), is_set_up))
     });
     hosts.into_iter().collect()
-}
-
-/// Finds the first master that has an administrator's kubeconfig and a ready apiserver.
-pub(crate) async fn find_source(
-    spec: &Cluster,
-    reachable: &[&MemberSpec],
-    timeout: Duration,
-) -> Result<(Node, ApiClient, ApiAccess), ObserveError> {
-    let mut reasons = Vec::new();
-    for member in spec.control_planes() {
-        if !reachable.contains(&member) {
-            reasons.push(format!("{}: it can't be reached by ssh", member.name));
-            continue;
-        }
-        let (node, api) = (spec.node(member), api_of(spec, member, &member.name));
-        if !stat::exists(node.path(ADMIN_CONF))? {
-            continue;
-        }
-        let credentials = load_credentials(&api.credentials, std::slice::from_ref(&node));
-        let access = credentials.map(|credentials| ApiAccess {
-            url: api.url.clone(),
-            hosts: spec.hosts.clone(),
-            credentials,
-            timeout,
-        });
-        let why = match access {
-            Ok(mut access) => match ensure_ready_with_retries(&access).await {
-                Ok(()) => {
-                    access.timeout = ApiClient::TIMEOUT.max(timeout);
-                    return Ok((node, api, access));
-                }
-                Err(why) => why,
-            },
-            Err(error) => error.to_string(),
-        };
-        reasons.push(format!("{}: {why}", member.name));
-    }
-    Err(no_apiserver(&reasons).into())
 }
 
 async fn config_maps(
@@ -262,6 +228,11 @@ pub(super) fn observe_node(
     let exists = |path: &str| stat::exists(node.path(path));
     let is_written = |path| Ok::<_, FileError>(exists(path)? && !is_left_empty(node, path)?);
     let [apiserver, controller_manager, scheduler] = KubeadmJoin::MANIFESTS.map(is_written);
+    let mut releases = [const { None }; 3];
+    for (component, release) in Component::ALL.into_iter().zip(&mut releases) {
+        let manifest = node.read(Path::new(&component.manifest()))?;
+        *release = manifest.and_then(|text| ComponentPod::parse(component, &text).ok()?.release());
+    }
     let drained = files::list(node.path(SetDrained::MARKS))?;
     let has_joined = kubeconfigs.iter().any(|(path, _)| *path == KUBELET_CONF);
     let kubelet = has_joined.then(|| kubelet::observe(node)).transpose()?;
@@ -279,6 +250,7 @@ pub(super) fn observe_node(
         ca: ca_copy(node, ca)?,
         frontend: installed_addresses(node)?,
         manifests: [apiserver?, controller_manager?, scheduler?],
+        releases,
         has_etcd: stat::exists(node.path(etcd_manifest()))?,
         has_kubelet_flags: exists(KUBELET_FLAGS)?,
         lacks_certificate: has_joined && lacks_certificate(node)?,

@@ -1,25 +1,15 @@
 //! Checks that `apply` can work on the hosts. `check_hosts.rs` checks those that join.
 
-use etcdha_host::parallel_map;
 use etcdha_model::MemberSpec;
 use etcdha_planner::commands::apply::preflight as planner;
 
+use crate::hosts::answering;
 use crate::hosts::identity;
 use crate::{Cluster, Refusal};
 
-/// The members whose hosts can be logged in to. The others are left alone: a large cluster always
-/// has one that is down, and a worker must be able to join while a master is.
-pub(crate) fn reachable(spec: &Cluster) -> Vec<&MemberSpec> {
-    let is_up = |member| spec.host(member).login_error().is_none().then_some(member);
-    parallel_map(&spec.members, is_up)
-        .into_iter()
-        .flatten()
-        .collect()
-}
-
 /// Checks that every reachable host is the right one and can run programs. Returns the others.
 pub(crate) fn check_access(spec: &Cluster) -> Result<Vec<MemberSpec>, Refusal> {
-    let reachable = reachable(spec);
+    let reachable = answering::reachable(spec);
     identity::ensure(spec, reachable.iter().copied())?;
     planner::ensure_roles_fit(spec)?;
     ensure_can_run(spec, &spec.members)?;

@@ -10,8 +10,8 @@ use etcdha_inventory::nodes::{NameUse, Resolved, is_node};
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 use etcdha_steps::KUBELET_CONF;
 
-use super::preflight;
 use crate::Cluster;
+use crate::hosts::answering;
 
 pub(super) fn resolve(
     spec: &Cluster,
@@ -40,7 +40,7 @@ pub(super) fn name_use(spec: &Cluster, endpoint: &Endpoint) -> Result<NameUse, F
     if matches!(endpoint.host, Host::Ip(_)) {
         return Ok(NameUse::Shared);
     }
-    let mut hosts = preflight::reachable(spec);
+    let mut hosts = answering::reachable(spec);
     hosts.retain(|member| is_node(member));
     let joined = parallel_map(hosts.iter().copied(), |member| {
         let has_joined = stat::exists(spec.node(member).path(KUBELET_CONF))?;

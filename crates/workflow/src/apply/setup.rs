@@ -19,9 +19,10 @@ use etcdha_planner::commands::apply::{ApplyFacts, front_end};
 use etcdha_planner::commands::schedule::ScheduleRequest;
 use jiff::{SignedDuration, Timestamp};
 
-use super::{ApplyRequest, absent, newcomers, observe, preflight, wipe};
+use super::{ApplyRequest, absent, newcomers, observe, wipe};
 use crate::certs::servers;
 use crate::frontend::{install, proxy};
+use crate::hosts::answering;
 use crate::hosts::kubelet;
 use crate::node::prepare;
 use crate::snapshot::schedule::{
@@ -43,6 +44,7 @@ pub(super) async fn add_from_api(
     if parts.contains(&SetupPart::Components) {
         Box::pin(super::components::add(request, observed)).await?;
     }
+    Box::pin(super::upgrade::add(request, parts, observed)).await?;
     let Some(facts) = observed.nodes.as_mut() else {
         return Ok(());
     };
@@ -158,7 +160,7 @@ fn certificates(
 ) -> Result<Vec<ServerCertificate>, ObserveError> {
     let spec = &request.spec;
     let passphrase = request.add.passphrase.as_deref().map(String::as_str);
-    let found = parallel_map(preflight::reachable(spec), |member| {
+    let found = parallel_map(answering::reachable(spec), |member| {
         let mut found = Vec::new();
         let mut masters = facts.into_iter().flat_map(ClusterNodes::masters);
         let names = declared_names(spec, member, Server::Apiserver);
@@ -221,7 +223,7 @@ pub(super) fn backup_jobs(
     let spec = &request.spec;
     let mut jobs = BackupJobs::default();
     if let Some(schedule) = declared_schedule(spec) {
-        let reachable = preflight::reachable(spec);
+        let reachable = answering::reachable(spec);
         let mut chosen = spec.backup_hosts();
         chosen.retain(|member| reachable.contains(member));
         jobs = match text {

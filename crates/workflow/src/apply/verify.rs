@@ -18,10 +18,11 @@ use etcdha_planner::findings::{Finding, FindingId};
 use etcdha_steps::Plan;
 use tokio::time::{Instant, sleep};
 
-use super::{observe, preflight, survey};
+use super::survey;
 use crate::Cluster;
 use crate::collect::control_plane::pinned_workloads;
 use crate::collect::{Purpose, Sources, collect};
+use crate::hosts::answering;
 use crate::hosts::survey::Survey;
 use crate::run::Run;
 
@@ -187,7 +188,7 @@ pub async fn dependents(spec: &Cluster, timeout: Duration) -> Vec<String> {
     if shared_endpoint(spec).is_none() {
         return Vec::new();
     }
-    let found = match observe::find_source(spec, &preflight::reachable(spec), timeout).await {
+    let found = match answering::find_source(spec, &answering::reachable(spec), timeout).await {
         Ok((.., access)) => pinned_workloads(spec, &access)
             .await
             .map_err(|error| error.to_string()),

@@ -141,6 +141,7 @@ mod tests {
             is_control_plane,
             is_ready: true,
             is_cordoned: false,
+            release: None,
         });
         let left = add(&mut spec, &nodes);
         assert_eq!(left.masters, [nodes[3].clone()]);

@@ -50,6 +50,7 @@ impl RollingRequest {
             is_reviewed: self.is_reviewed,
             wait_seconds: self.wait_seconds,
             interrupted: self.interrupted.clone(),
+            next_kubernetes: None,
         }
     }
 
@@ -212,10 +213,14 @@ async fn collect_settled(
     }
 }
 
-/// True if a run has got as far as the turn of some member.
+/// True if a run has got as far as the turn of some member, or of an apiserver in an upgrade.
 pub fn has_begun_turns(receipt: &Receipt) -> bool {
     let mut steps = receipt.plan.steps.windows(2).zip(&receipt.steps);
     steps.any(|(pair, record)| {
-        record.state.has_begun() && matches!(pair[1].action, Action::WaitRestarted(_))
+        let is_proof = match &pair[1].action {
+            Action::ProveComponent(proof) => proof.release.is_some(),
+            action => matches!(action, Action::WaitRestarted(_)),
+        };
+        record.state.has_begun() && is_proof
     })
 }

@@ -3,8 +3,8 @@
 //! [`open()`] verifies a source, [`observe()`] finds what hosts have of it, and the steps
 //! read from [`Packages::contents`]. `node packages` uses [`collect()`] and [`store()`].
 //!
-//! Invariant: every byte is verified before the first change, and again on each host. A kubelet or
-//! a container runtime that is in use is never replaced.
+//! Invariant: every byte is verified before the first change, and again on each host. A container
+//! runtime that is in use is never replaced, and a kubelet only by an upgrade.
 //!
 //! A source is verified and decompressed once, into a temporary file without a name. Steps name its
 //! entries by their digests.

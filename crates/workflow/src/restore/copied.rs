@@ -178,7 +178,7 @@ fn render_lacking(
         cri_socket: Some(UNUSED_SOCKET),
     });
     let paths = Component::ALL.map(Component::manifest);
-    let rendered = kubeadm::render_control_plane(&node.host, &config, &paths)?;
+    let rendered = kubeadm::render_control_plane(&node.host, "kubeadm", &config, &paths)?;
     for (component, bytes) in Component::ALL.into_iter().zip(rendered) {
         let name = component.name().to_owned();
         manifests.entry(name).or_insert_with(|| file_text(&bytes));

@@ -20,7 +20,8 @@ use etcdha_planner::commands::restore::rebuild::{RebuildRequest, ensure_endpoint
 use etcdha_steps::{InitFiles, KubeadmInit, KubeadmJoin, Plan, Transient};
 
 use crate::apply::create::observe::{Bare, expected_facts, observe_nodes};
-use crate::apply::{ApplyRequest, check_hosts, endpoint, newcomers, phase, preflight};
+use crate::apply::{ApplyRequest, check_hosts, endpoint, newcomers, phase};
+use crate::hosts::answering;
 use crate::{Cluster, ObserveError};
 
 /// Observes the nodes, and prepares kubeadm's configuration for the first master, if that is bare.
@@ -37,7 +38,7 @@ pub(super) fn observe(
     let is_resumed = stat::exists(spec.node(first).path(KubeadmInit::UNFINISHED))?;
     let ca = certificates_dir(&old.pods).join("ca.crt");
     let ca = request.backup.read(Origin::Master, ca).unwrap_or_default();
-    let reachable = preflight::reachable(spec).into_iter();
+    let reachable = answering::reachable(spec).into_iter();
     let nodes = observe_nodes(spec, reachable, ca, is_resumed.then_some(first).as_slice())?;
     let own = nodes.iter().find(|node| node.member == *first);
     let installed = own.map(|it| check_hosts::versions(apply, it)).transpose()?;

@@ -18,8 +18,8 @@ use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
 use crate::apiserver::api::Api;
-use crate::apply::observe::find_source;
-use crate::apply::{ApplyRequest, preflight};
+use crate::apply::ApplyRequest;
+use crate::hosts::answering;
 use crate::{Cluster, ObserveError, Refusal};
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -41,7 +41,8 @@ pub(super) async fn observe(
 ) -> Result<RestoredNodes, ObserveError> {
     let (spec, timeout) = (&request.spec, request.access.timeout);
     let look = async || {
-        let (first, api, access) = find_source(spec, &preflight::reachable(spec), timeout).await?;
+        let (first, api, access) =
+            answering::find_source(spec, &answering::reachable(spec), timeout).await?;
         let listed = list_nodes(&access).await.map_err(|it| unanswered(&it))?;
         if listed.iter().all(|node| node.name != first.name.as_str()) {
             let why = format!("the kubelet of {} has not registered its Node", first.name);

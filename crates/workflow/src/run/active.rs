@@ -89,6 +89,7 @@ impl ActiveRun<'_> {
     ) -> Result<Vec<Outcome>, RunError> {
         context.backup_dir = self.run.backups();
         self.run.remember_new_cas(&phase);
+        self.run.follow_edit_of_file(&phase);
         let is_change = !phase.is_empty();
         if is_change {
             events.phase_started(phase.phase_title(), &phase.steps);

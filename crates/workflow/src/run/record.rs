@@ -33,7 +33,24 @@ pub(super) struct Pending {
     is_planned: bool,
 }
 
+impl Pending {
+    /// Takes over the text that a plan writes to the cluster file. Returns false if it writes none.
+    fn follow_edit(&mut self, plan: &Plan) -> bool {
+        self.file.as_mut().is_some_and(|(path, text)| {
+            let edited = edit_of(path, plan);
+            edited.map(|edited| edited.clone_into(text)).is_some()
+        })
+    }
+}
+
 impl Run {
+    /// A phase may edit the cluster file in a way that could not be predicted.
+    pub(super) fn follow_edit_of_file(&self, phase: &Plan) {
+        if !self.is_by_doctor() {
+            locked(&self.pending).follow_edit(phase);
+        }
+    }
+
     /// Names the cluster file as it was read, because somebody may edit it during the run.
     pub fn uses_file(&self, path: &Path, text: &str) {
         let file = &mut locked(&self.pending).file;
@@ -63,10 +80,7 @@ impl Run {
         if self.is_by_doctor() {
             return Ok(());
         }
-        let edits_file = pending.file.as_mut().is_some_and(|(path, text)| {
-            let edited = edit_of(path, plan);
-            edited.map(|edited| edited.clone_into(text)).is_some()
-        });
+        let edits_file = pending.follow_edit(plan);
         pending.sections = rules::sections_of(request, plan, edits_file);
         pending.steps.extend(plan.steps.iter().cloned());
         if pending.sections.contains(&Section::Backup) && state.recipients.is_empty() {

@@ -58,7 +58,9 @@ fn departure(node: &str) -> [Plan; 2] {
         name: node.to_owned(),
         url: api().url,
         kubeconfig: "/etc/kubernetes/admin.conf".into(),
+        kubeconfig_on: None,
         deadline_seconds: 600,
+        is_for_upgrade: false,
     });
     let reset = Action::KubeadmReset(KubeadmReset {
         certificates_dir: "/etc/kubernetes/pki".into(),

@@ -347,44 +347,50 @@ pub(super) async fn restart(
         );
         return replace(hosts, node, path, &text, mode, progress).await;
     }
-    end_container(hosts, node, path, |_| true, progress).await
+    end_container(hosts, node, path, None, |_| true, progress).await
 }
 
-/// Ends the container of the pod at `path` if the kubelet would start it again at once, which is
-/// seconds faster than a new pod. Returns false if it has not.
-pub(super) async fn restart_container(
-    hosts: &Hosts,
-    node: &Node,
-    path: &Path,
-    progress: &dyn Fn(Progress),
-) -> Result<bool, StepError> {
+/// Returns true if the kubelet would start the container of the pod at `path` again soon. Ending only
+/// that is then faster than a new pod.
+pub(super) fn restarts_soon(node: &Node, path: &Path) -> Result<bool, FileError> {
     let Some(pod) = Pod::read(node, path)? else {
         return Ok(false);
     };
-    let running = pod.processes()?;
-    let [process] = &running[..] else {
+    let [process] = &pod.processes()?[..] else {
         return Ok(false);
     };
-    if !pod.outdated()?.is_empty() || !may_signal(node)? || !pod.restarts_at_once(process)? {
-        return Ok(false);
-    }
-    // The manifest stays, so the kubelet sends no signal.
-    ending::end_after(Duration::ZERO, hosts, &pod, &running, progress).await?;
-    Ok(true)
+    Ok(pod.outdated()?.is_empty() && may_signal(node)? && pod.restarts_soon(process)?)
 }
 
 /// Ends those processes of the pod at `path` for which `is_old` holds. The kubelet starts new ones.
+/// `release` is the one that an etcd was seen to run.
 pub(super) async fn end_container(
     hosts: &Hosts,
     node: &Node,
     path: &Path,
+    release: Option<&EtcdVersion>,
     is_old: impl Fn(&Process) -> bool,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
-    if let Some(pod) = Pod::read(node, path)? {
+    if let Some(pod) = Pod::read(node, path)?.map(|pod| pod.running(release)) {
         let mut old = pod.processes()?;
         old.retain(is_old);
-        end(hosts, &pod, &old, progress).await?;
+        // The manifest stays, so the kubelet sends no signal.
+        ending::end_after(Duration::ZERO, hosts, &pod, &old, progress).await?;
+    }
+    Ok(())
+}
+
+/// Ends the pod of the manifest at `path`, if there is one, so that it stays down for 10 to 15 s or
+/// until the kubelet restarts.
+pub(super) async fn stop_briefly(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    if let Some((text, mode)) = manifest_at(node, path)?.zip(node.mode(path)?) {
+        retire(hosts, node, path, (&text, mode), None, progress).await?;
     }
     Ok(())
 }

@@ -203,8 +203,9 @@ impl<'a> Pod<'a> {
     }
 
     /// True if the kubelet would start this process's container again at once. Otherwise it may wait
-    /// for minutes, because it has restarted that container recently.
-    pub(super) fn restarts_at_once(&self, process: &Process) -> Result<bool, FileError> {
+    /// for minutes, because it has restarted that container recently. A controller manager or a
+    /// scheduler may wait for up to 20 s, since another master's takes over, and a new pod can take as long.
+    pub(super) fn restarts_soon(&self, process: &Process) -> Result<bool, FileError> {
         let kubelets = self.node.processes("kubelet")?;
         let is_kubelet_newer =
             |it: &Process| it.container.is_none() && it.started > process.started;
@@ -223,7 +224,10 @@ impl<'a> Pod<'a> {
             return Ok(false);
         };
         let logs = self.node.path(instance.logs.join(&self.container));
-        Ok(readable(files::list(logs))? == ["0.log"])
+        let is_elected = ["kube-controller-manager", "kube-scheduler"].contains(&&*self.program);
+        let harmless = &["0.log", "1.log", "2.log"][..if is_elected { 3 } else { 1 }];
+        let logs = readable(files::list(logs))?;
+        Ok(!logs.is_empty() && logs.iter().all(|log| harmless.contains(&log.as_str())))
     }
 
     /// When the kubelet has last removed or made the directory of any pod, by the host's clock.

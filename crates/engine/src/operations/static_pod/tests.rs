@@ -237,9 +237,9 @@ fn a_container_restarts_at_once_unless_its_kubelet_remembers_an_earlier_restart(
     let pod = host.pod();
     let mut process = pod.processes().unwrap().remove(0);
     process.age_seconds = Some(5);
-    assert!(pod.restarts_at_once(&process).unwrap());
+    assert!(pod.restarts_soon(&process).unwrap());
     host.write("/var/log/pods/kube-system_etcd-m1_aa/etcd/1.log", "");
-    assert!(!pod.restarts_at_once(&process).unwrap());
+    assert!(!pod.restarts_soon(&process).unwrap());
     process.age_seconds = Some(601);
-    assert!(pod.restarts_at_once(&process).unwrap());
+    assert!(pod.restarts_soon(&process).unwrap());
 }

@@ -24,6 +24,12 @@ const MERGE_KEYS: [(&str, &str); 9] = [
     ("volumes", "name"),
 ];
 
+/// Returns the field by which the items of this list are identified.
+pub(super) fn merge_key(list: &str) -> Option<&'static str> {
+    let found = MERGE_KEYS.iter().find(|(name, _)| *name == list);
+    found.map(|(_, key)| *key)
+}
+
 /// A part of a pod that is not as kubeadm would write it. It has only names, because a value may be
 /// a credential.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -139,9 +145,8 @@ fn changed_names<'a>(old: &'a Value, new: &'a Value) -> impl Iterator<Item = Str
 fn object_patch(old: &Value, new: &Value) -> Map<String, Value> {
     let mut patch = Map::new();
     for field in changed_fields(old, new) {
-        let merge_key = MERGE_KEYS.iter().find(|(list, _)| *list == field);
-        let change = match (&old[field], &new[field], merge_key) {
-            (old @ Value::Array(_), new, Some((_, key))) => list_patch(old, new, key),
+        let change = match (&old[field], &new[field], merge_key(field)) {
+            (old @ Value::Array(_), new, Some(key)) => list_patch(old, new, key),
             (old @ Value::Object(_), new @ Value::Object(_), _) => Some(object_patch(old, new))
                 .filter(|inner| !inner.is_empty())
                 .map(Value::Object),

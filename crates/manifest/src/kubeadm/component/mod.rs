@@ -5,9 +5,10 @@
 //! over like any other. `adapt.rs` replaces what belongs to the running master's host, `compare.rs`
 //! lists the differences and makes the patch for kubeadm, `files.rs` finds what the pod needs on
 //! its host, and `adopt.rs` records the differences in kubeadm's configuration. `declared.rs` gives
-//! the pod and that configuration what the cluster file declares.
+//! the pod and that configuration what the cluster file declares, and `upgrade.rs` takes the pod to
+//! another release.
 
-use etcdha_model::{ClusterSpec, ComponentSpec};
+use etcdha_model::{ClusterSpec, ComponentSpec, KubernetesVersion};
 
 mod adapt;
 mod adopt;
@@ -18,6 +19,7 @@ mod flex_volumes;
 mod previous;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,6 +38,7 @@ pub use declared::DeclaredNames;
 pub(super) use files::files_named_by;
 pub use files::{CONFIGURATION_FLAGS, HostVolume, NamedFile, Provider};
 pub use flex_volumes::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
+pub use upgrade::upgraded_manifest;
 
 /// The directories of trusted CAs that kubeadm mounts if the host has them. They differ between
 /// distributions, so each host keeps its own.
@@ -170,12 +173,8 @@ impl fmt::Debug for ComponentPod {
 impl ComponentPod {
     /// Parses a manifest.
     pub fn parse(component: Component, manifest: &[u8]) -> Result<Self, ComponentError> {
-        let mut parsed = to_value(&parse(manifest)?)?;
-        drop_nulls(&mut parsed);
+        let parsed = document_of(manifest)?;
         let mut document = json!({"metadata": parsed["metadata"], "spec": parsed["spec"]});
-        if let Some(Value::Object(annotations)) = document.pointer_mut("/metadata/annotations") {
-            annotations.shift_remove(ATTEMPT_ANNOTATION);
-        }
         drop_trust_stores(&mut document);
         let name = component.name();
         let container = main_container(&mut document, component);
@@ -222,6 +221,16 @@ impl ComponentPod {
             .filter_map(|container| container["image"].as_str())
     }
 
+    /// The image of the component's container.
+    pub fn image(&self) -> &str {
+        self.container()["image"].as_str().unwrap_or_default()
+    }
+
+    /// The release in the tag of that image.
+    pub fn release(&self) -> Option<KubernetesVersion> {
+        KubernetesVersion::from_image(self.image())
+    }
+
     /// Returns true if it has another container beside the component's.
     pub fn has_sidecar(&self) -> bool {
         self.containers().count() > 1
@@ -248,6 +257,16 @@ impl ComponentPod {
         let found = containers.find(|container| container["name"] == self.component.name());
         found.unwrap_or(&Value::Null)
     }
+}
+
+/// Parses a manifest, and leaves out what has no effect on its pod.
+fn document_of(manifest: &[u8]) -> Result<Value, ManifestError> {
+    let mut document = to_value(&parse(manifest)?)?;
+    drop_nulls(&mut document);
+    if let Some(Value::Object(annotations)) = document.pointer_mut("/metadata/annotations") {
+        annotations.shift_remove(ATTEMPT_ANNOTATION);
+    }
+    Ok(document)
 }
 
 /// The variables of a container whose values are in its `env`.

@@ -124,8 +124,8 @@ It also has the refusals of `node prepare`, `certs gen`, `config upload`, `front
             why "The Node of a running kubelet would be deleted"
             fix "Correct the cluster file. If that machine is gone, wait a minute";
         KubernetesMissing
-            found "A new host has no kubeadm or no kubelet, or a master has no kubectl for a drain \
-                   or an add-on"
+            found "A new host has no kubeadm or no kubelet, a master has no kubectl for an \
+                   add-on, or a host has no way to get the programs of an upgrade"
             why "The step would fail"
             fix "Install it, or use `--packages`";
         ReleaseDiffers
@@ -133,6 +133,12 @@ It also has the refusals of `node prepare`, `certs gen`, `config upload`, `front
                    cluster, or a kubelet is newer or more than three behind"
             why "Kubernetes does not support that"
             fix "Install the cluster's release, or finish the upgrade";
+        UpgradeUnsupported
+            found "`kubernetes.version` is more than one minor release ahead or older than 1.32, \
+                   or nodes are to join or leave in the same run"
+            why "Kubernetes skips no minor release, an older kubeadm can't leave the restarts to \
+                 etcdha, and a new node would meet two releases"
+            fix "Take one step in each run of `etcdha apply`";
         HostUnfit
             found "`node check` finds no container runtime, another cgroup driver than the \
                    kubelet's, a taken or closed port, or a wrong clock; a new master fails one of \

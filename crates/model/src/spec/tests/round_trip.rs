@@ -192,11 +192,17 @@ prop_compose! {
         services in proptest::sample::select(&["10.96.0.0/12", "172.20.0.0/16,fd01:96::/112"][..]),
         pods in proptest::option::of(proptest::sample::select(&["10.244.0.0/16", "fd01:244::/56"][..])),
         domain in "[a-z]{1,5}(\\.[a-z]{1,5})?",
+        upgrade in (0..3_u16, proptest::option::of(0..4000_u64), proptest::bool::ANY),
     ) -> (KubernetesSpec, NetworkingSpec) {
         let kubernetes = KubernetesSpec {
             version: minor.map(|minor| format!("v1.{minor}.0").parse().unwrap()),
             image_repository: repository,
             proxy_mode: mode,
+            upgrade: crate::UpgradeSpec {
+                batch_size: std::num::NonZeroU16::new(upgrade.0),
+                drain_timeout: upgrade.1.map(crate::DrainTimeout),
+                masters_only: upgrade.2,
+            },
         };
         let networking = NetworkingSpec {
             service_subnet: services.parse().unwrap(),

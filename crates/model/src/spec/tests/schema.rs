@@ -23,6 +23,7 @@ fn the_schema_knows_every_key_with_a_description() {
             "frontend" => &schema["$defs"]["FrontendSpec"]["properties"],
             "frontend.proxy" => &schema["$defs"]["ProxySpec"]["properties"],
             "backup" => &schema["$defs"]["BackupSpec"]["properties"],
+            "kubernetes.upgrade" => &schema["$defs"]["UpgradeSpec"]["properties"],
             "backup.keep" => &schema["$defs"]["KeepSpec"]["properties"],
             "backup.store" => &schema["$defs"]["StoreSpec"]["properties"],
             "ssh" => &schema["$defs"]["SshSpec"]["properties"],

@@ -139,7 +139,9 @@ pub fn drain(
         name: listed.filter(|node| node.is_ready)?.name.clone(),
         url: facts.api.url.clone(),
         kubeconfig: ADMIN_CONF.into(),
+        kubeconfig_on: None,
         deadline_seconds: request.wait_seconds,
+        is_for_upgrade: false,
     };
     Some(Step::new(&facts.source, Action::DrainNode(drain)))
 }

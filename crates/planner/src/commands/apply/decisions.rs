@@ -72,6 +72,7 @@ fn lack(stage: &Stage) -> &'static str {
         Stage::Components => "a component's flags, volumes or files differ from the file",
         Stage::Encryption => "an apiserver does not encrypt, or a Secret is stored in plain text",
         Stage::MemberCertificates => "a member's certificate lacks a name of the file",
+        Stage::Upgrade(_) => "a part of the cluster is older than kubernetes.version",
         Stage::Schedule => "a host's backup job differs from the file",
     }
 }

@@ -18,7 +18,8 @@ use etcdha_steps::{Plan, PlanPhase, Target};
 use super::{etcd_changes, fields};
 
 /// The refusals of what the file asks for. Any other one only shows that `apply` can't work now.
-const OF_DIFFERENCES: [RefusalId; 8] = [
+const OF_DIFFERENCES: [RefusalId; 9] = [
+    RefusalId::UpgradeUnsupported,
     RefusalId::BringsBack,
     RefusalId::FieldDiffers,
     RefusalId::TopologyDiffers,

@@ -34,7 +34,6 @@ fn check(change: fn(&mut ClusterNodes, &mut NodeChecks)) -> Result<Vec<String>, 
     let programs = |number| (name(number), [(); 2].map(|()| "v1.34.3".parse().ok()));
     let mut checks = NodeChecks {
         programs: (2..=4).map(programs).collect(),
-        has_kubectl: Fact::Known(true),
         ..NodeChecks::default()
     };
     change(&mut facts, &mut checks);
@@ -52,7 +51,7 @@ fn a_host_that_can_not_join_or_leave_is_refused() {
         EndpointInUse, FactUnknown, HostUnfit, KubernetesMissing, NodeNameTaken, VipInUse,
     };
     type Change = fn(&mut ClusterNodes, &mut NodeChecks);
-    let cases: [(Change, _); 11] = [
+    let cases: [(Change, _); 10] = [
         (
             |_, checks| drop(checks.programs.insert(name(2), [None, None])),
             KubernetesMissing,
@@ -62,10 +61,6 @@ fn a_host_that_can_not_join_or_leave_is_refused() {
             KubernetesMissing,
         ),
         (|_, checks| checks.programs.clear(), FactUnknown),
-        (
-            |_, checks| checks.has_kubectl = Fact::Known(false),
-            KubernetesMissing,
-        ),
         (
             |facts, _| facts.nodes[1].listed = Some(listed("m2", true)),
             NodeNameTaken,

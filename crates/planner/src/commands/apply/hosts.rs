@@ -34,7 +34,7 @@ pub fn check(
     }
     ensure_fit(facts, checks)?;
     if !request.inputs.addons.is_empty() && !checks.gets_kubectl {
-        ensure_kubectl(facts, checks, "apply the add-ons")?;
+        ensure_kubectl(facts, checks)?;
     }
     // A front end would hide whatever serves at its address already.
     if let Some((address, node)) = &checks.taken_address {
@@ -69,7 +69,6 @@ pub fn check_leaving(
         let member = &absent.member;
         if absent.has_joined() {
             ensure_programs(checks, member, None)?;
-            ensure_kubectl(facts, checks, &format!("drain {}", member.name))?;
         } else if let Some(listed) = &absent.listed {
             ensure_node_is_unused(checks, member, listed)?;
         }
@@ -94,7 +93,7 @@ fn ensure_programs(
     check_programs(member, found.clone(), cluster)
 }
 
-fn ensure_kubectl(facts: &ClusterNodes, checks: &NodeChecks, purpose: &str) -> Result<(), Refusal> {
+fn ensure_kubectl(facts: &ClusterNodes, checks: &NodeChecks) -> Result<(), Refusal> {
     let source = &facts.source;
     if *require_present(
         &checks.has_kubectl,
@@ -102,7 +101,7 @@ fn ensure_kubectl(facts: &ClusterNodes, checks: &NodeChecks, purpose: &str) -> R
     )? {
         return Ok(());
     }
-    let what = format!("{source} has no kubectl to {purpose}");
+    let what = format!("{source} has no kubectl to apply the add-ons");
     Err(Refusal::new(
         RefusalId::KubernetesMissing,
         what,

@@ -54,6 +54,18 @@ pub fn before_frontend(spec: &ClusterSpec, facts: &ClusterNodes) -> Plan {
     plan
 }
 
+/// Returns the steps after which kube-proxy runs the image `to`, if it has had `from`.
+pub(crate) fn change_image(facts: &ClusterNodes, from: String, to: String) -> Vec<Step> {
+    let Some(config_map) = facts.kube_proxy_map() else {
+        return Vec::new();
+    };
+    let edit = Some(KubeProxyEdit::Image { from, to }).filter(|edit| facts.kube_proxy.lacks(edit));
+    let restart = (edit.is_some() || config_map.is_restart_due)
+        .then(|| clients::set_config_map_server(facts, config_map, &config_map.server));
+    let edit = edit.map(|edit| step(facts, edit));
+    edit.into_iter().chain(restart).collect()
+}
+
 /// Returns true if a phase of `apply` is going to delete the pods of kube-proxy.
 pub fn is_restart_planned(spec: &ClusterSpec, facts: &ClusterNodes) -> bool {
     let moves = |step: &Step| matches!(&step.action, Action::SetConfigMapServer(set) if set.name == "kube-proxy");

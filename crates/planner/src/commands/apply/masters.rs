@@ -6,9 +6,7 @@ use etcdha_inventory::nodes::{ClusterNodes, NodeFacts, Obstacle, SharedFiles};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_model::request::{Backup, WorkflowRequest};
-use etcdha_model::{
-    FileText, KubernetesVersion, NodeName, Refusal, RefusalId, advice, without_credentials,
-};
+use etcdha_model::{FileText, NodeName, Refusal, RefusalId, advice, without_credentials};
 use etcdha_steps::{Action, FileExpectation, Step, WaitLease, WriteFile};
 
 use crate::member_files::MANIFEST_MODE;
@@ -76,8 +74,7 @@ pub fn ensure_same_release(
     apiserver: &ComponentFacts,
     facts: &ClusterNodes,
 ) -> Result<(), Refusal> {
-    let pod = pod_of(apiserver)?;
-    let running = pod.images().next().and_then(KubernetesVersion::from_image);
+    let running = pod_of(apiserver)?.release();
     if let Some((own, cluster)) = running.zip(facts.kubeadm.config.version())
         && own.minor() != cluster.minor()
     {
@@ -85,7 +82,8 @@ pub fn ensure_same_release(
             "{} runs {own}, and new masters would run {cluster}",
             apiserver.node
         );
-        let fix = "finish kubeadm upgrade on all masters first";
+        let fix = "first finish the upgrade: put the newer release under kubernetes.version, and apply \
+                   the file without the new masters";
         return Err(Refusal::new(RefusalId::ReleaseDiffers, what, fix));
     }
     Ok(())
@@ -121,14 +119,8 @@ pub fn elections(
             let fix = format!("set it to true in {}", component.manifest());
             Refusal::new(RefusalId::MasterNotReproducible, what, fix)
         })?;
-        let write = WriteFile {
-            what: format!("--leader-elect=true for {program}"),
-            path: component.manifest().into(),
-            mode: MANIFEST_MODE,
-            contents: text.edited(&contents),
-            expect: FileExpectation::of_text(&text),
-            starts: None,
-        };
+        let what = format!("--leader-elect=true for {program}");
+        let write = replacing_manifest(found, what, &contents);
         let wait = WaitLease {
             api: facts.api.clone(),
             program,
@@ -145,6 +137,23 @@ pub fn elections(
 pub fn text_of(found: &ComponentFacts) -> FileText {
     let bytes = found.manifest.as_ref().map(|file| file.bytes.clone());
     bytes.unwrap_or_default().into()
+}
+
+/// Returns the step that gives a component's manifest a new text.
+pub(super) fn replacing_manifest(
+    found: &ComponentFacts,
+    what: String,
+    contents: &str,
+) -> WriteFile {
+    let text = text_of(found);
+    WriteFile {
+        what,
+        path: found.component.manifest().into(),
+        mode: (found.manifest.as_ref()).map_or(MANIFEST_MODE, |file| file.mode),
+        contents: text.edited(contents),
+        expect: FileExpectation::of_text(&text),
+        starts: None,
+    }
 }
 
 /// Parses a component's manifest.
@@ -168,19 +177,22 @@ pub fn rendered_pods(
     renderer: &NodeName,
     manifests: Result<Vec<Vec<u8>>, String>,
 ) -> Result<Vec<ComponentPod>, Refusal> {
-    let unusable = |why: String| {
-        let why = without_credentials(&why);
-        let what =
-            format!("kubeadm on {renderer} can't write a control plane from kubeadm-config: {why}");
-        let fix = "correct that: kubectl -n kube-system edit configmap kubeadm-config";
-        Refusal::new(RefusalId::KubeadmConfigUnusable, what, fix)
-    };
+    let unusable = |why: String| not_rendered(renderer, &why);
     let manifests = Component::ALL.into_iter().zip(manifests.map_err(unusable)?);
     manifests
         .map(|(component, manifest)| {
             ComponentPod::parse(component, &manifest).map_err(|error| unusable(error.to_string()))
         })
         .collect()
+}
+
+/// Returns the refusal for a kubeadm that has failed on the cluster's configuration.
+pub fn not_rendered(renderer: &NodeName, why: &str) -> Refusal {
+    let why = without_credentials(why);
+    let what =
+        format!("kubeadm on {renderer} can't write a control plane from kubeadm-config: {why}");
+    let fix = "correct that: kubectl -n kube-system edit configmap kubeadm-config";
+    Refusal::new(RefusalId::KubeadmConfigUnusable, what, fix)
 }
 
 /// Refuses a master that lacks one of the keys which all masters share.

@@ -47,6 +47,7 @@ pub mod stage;
 pub mod still_used;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod upgrade;
 pub mod wipe;
 
 pub use observed::ApplyFacts;

@@ -36,13 +36,16 @@
 //! 18. An apiserver that a killed run has left drained is used again.
 //! 19. Each absent node is drained, loses its member, and is reset. Its successors are there by now.
 //!     A host that has only run etcd loses its backup jobs and its keys.
-//! 20. The components of the control plane restart with the settings of the file, Secrets are
+//! 20. If Kubernetes is to be upgraded, all hosts get its programs and images.
+//! 21. The components of the control plane restart with the settings of the file, Secrets are
 //!     encrypted, and the members' certificates get the declared names. By now the masters are
 //!     those of the file.
-//! 21. Members restart for a newer release, and then for other settings. The turns of a member that
+//! 22. Members restart for a newer release, and then for other settings. The turns of a member that
 //!     has yet to join can't be predicted. So after a change of members these phases are only
 //!     announced, and `release/ahead.rs` checks the members that stay.
-//! 22. The hosts get the schedule of `backup:`. Its first snapshot shows the cluster as the run
+//! 23. Kubernetes is upgraded (`upgrade/`). It comes so late, because the old release must have served
+//!     with the settings of the file: a failure then has only one cause.
+//! 24. The hosts get the schedule of `backup:`. Its first snapshot shows the cluster as the run
 //!     leaves it.
 //!
 //! `reset` uses the phases for absent nodes while a master remains. Otherwise it only wipes each host
@@ -58,6 +61,7 @@ use etcdha_steps::Step;
 
 use super::etcd_changes::{self, EtcdChange};
 use super::stage::Stage;
+use super::upgrade::Due;
 use super::{ApplyFacts, absent, proxy_restart};
 use crate::Options;
 use crate::commands::add::is_restart_due;
@@ -92,6 +96,8 @@ pub struct OrderRequest {
     pub add: AddRequest,
     /// True if the cluster has just been created, so that its hosts are prepared.
     pub is_new: bool,
+    /// False for a run that creates, restores or repairs a cluster, and so leaves its release alone.
+    pub may_upgrade: bool,
     /// True if the last run was killed while it restarted a member that could bootstrap a cluster.
     pub was_restarting: bool,
     /// The absent nodes that leave even if they have joined after an earlier removal.
@@ -150,14 +156,36 @@ pub fn of_apply(
     phases.extend(restart);
     phases.push(Work::Nodes(Stage::RestoreApiservers));
     phases.extend(healthy);
+    let [preparation, upgrade] = upgrade(request, spec, facts, &phases)?;
+    phases.extend(preparation);
     phases.push(Work::Nodes(Stage::Components));
     phases.extend(
         spec.apiserver
             .encrypt_secrets
             .then_some(Work::Nodes(Stage::Encryption)),
     );
-    phases.extend(last_phases(request, options, &observed.inventory)?);
+    phases.extend(last_phases(request, options, &observed.inventory, upgrade)?);
     Ok(phases)
+}
+
+/// Returns the phases that prepare an upgrade of Kubernetes, and those that carry it out.
+fn upgrade(
+    request: &OrderRequest,
+    spec: &ClusterSpec,
+    facts: &ClusterNodes,
+    earlier: &[Work],
+) -> Result<[Vec<Work>; 2], Refusal> {
+    let Some(due) = Due::of(spec, facts).filter(|_| request.may_upgrade) else {
+        return Ok(Default::default());
+    };
+    let changes_nodes = facts.nodes.iter().any(NodeFacts::is_joining)
+        || earlier.iter().any(|work| match work {
+            Work::Add(add, _) => !add.existing.in_apply,
+            work => matches!(work, Work::Remove { .. } | Work::Nodes(Stage::Drain(_))),
+        });
+    let phases = due.phases(facts, changes_nodes, request.add.existing.no_restart)?;
+    let work = |stage| Work::Nodes(Stage::Upgrade(stage));
+    Ok(phases.map(|stages| stages.into_iter().map(work).collect()))
 }
 
 /// Returns the phases of `apply` for an etcd without Kubernetes. `hosts` are those that can be
@@ -179,7 +207,7 @@ pub fn of_etcd_only(
     phases.extend(reinstalled);
     phases.extend((!add.names.is_empty()).then_some(Work::Add(add, None)));
     phases.extend(healthy);
-    phases.extend(last_phases(request, options, inventory)?);
+    phases.extend(last_phases(request, options, inventory, Vec::new())?);
     Ok(phases)
 }
 
@@ -188,6 +216,7 @@ fn last_phases(
     request: &OrderRequest,
     options: &Options,
     inventory: &Inventory,
+    upgrade: Vec<Work>,
 ) -> Result<Vec<Work>, Refusal> {
     let mut phases = vec![Work::Nodes(Stage::MemberCertificates)];
     if request.add.existing.no_restart {
@@ -199,6 +228,7 @@ fn last_phases(
             phases.extend(changes.into_iter().map(Work::Turns));
         }
     }
+    phases.extend(upgrade);
     phases.push(Work::Nodes(Stage::Schedule));
     Ok(phases)
 }

@@ -280,7 +280,7 @@ fn check_node(facts: &ClusterNodes, node: &NodeFacts) -> Result<(), Refusal> {
 }
 
 /// How many minor releases a kubelet may be behind the apiservers (Kubernetes' version skew policy).
-const KUBELET_SKEW: u64 = 3;
+pub(super) const KUBELET_SKEW: u64 = 3;
 
 pub fn check_programs(
     member: &MemberSpec,

@@ -3,9 +3,10 @@
 use etcdha_inventory::node_setup::NodeSetup;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_model::{ClusterSpec, Refusal};
-use etcdha_steps::Plan;
+use etcdha_steps::{InstallRelease, Plan};
 
 use super::join;
+use super::upgrade::Due;
 use crate::Planning;
 use crate::commands::frontend::proxy;
 use crate::commands::node_prepare::{self, packages};
@@ -21,8 +22,18 @@ pub(super) fn packages(
         return Ok(Plan::default());
     };
     let hosts = require_present(&setup.packages, "what the hosts have of the packages")?;
-    let plan = packages::plan(index, hosts)?;
-    for (node, host) in facts.nodes.iter().zip(hosts) {
+    let mut hosts = hosts.clone();
+    if Due::of(&request.spec, facts).is_some() {
+        // The upgrade replaces these, each when its turn has come.
+        let programs = InstallRelease::PROGRAMS.map(|name| index.file(name));
+        for host in hosts.iter_mut().filter(|host| host.is_in_use) {
+            let files = programs.iter().flatten();
+            host.files
+                .extend(files.map(|it| (it.path.clone(), (it.sha256.clone(), it.mode))));
+        }
+    }
+    let plan = packages::plan(index, &hosts)?;
+    for (node, host) in facts.nodes.iter().zip(&hosts) {
         packages::ensure_images(index, host, &join::images(&request.spec, facts, node))?;
     }
     Ok(plan)

@@ -6,6 +6,7 @@ use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal};
 use etcdha_steps::{Action, Plan, SetDrained, Step, Target};
 
+use super::upgrade::UpgradeStage;
 use super::{
     ApplyFacts, absent, addons, backups, certificates, clients, dns, front_end, http_proxy, join,
     kube_proxy, preparation, proxy_restart, repair, wipe,
@@ -71,6 +72,8 @@ pub enum Stage {
     MemberCertificates,
     /// Installs, updates or removes the schedule of `backup:`.
     Schedule,
+    /// Upgrades Kubernetes to `kubernetes.version`.
+    Upgrade(UpgradeStage),
 }
 
 impl Stage {
@@ -90,6 +93,7 @@ impl Stage {
             Self::Components | Self::Encryption => &[SetupPart::Components],
             Self::MemberCertificates => &[SetupPart::Certificates],
             Self::Schedule => &[SetupPart::BackupJobs],
+            Self::Upgrade(stage) => stage.needs(),
             Self::Declare
             | Self::RecordRemovals(_)
             | Self::DeleteNodes
@@ -129,6 +133,7 @@ impl Stage {
             Self::Encryption => "encrypt the Secrets",
             Self::MemberCertificates => "add names to etcd's certificates",
             Self::Schedule => "update the backup schedule",
+            Self::Upgrade(stage) => stage.headline(),
         }
     }
 
@@ -183,6 +188,7 @@ impl Stage {
             Self::Components => super::components::plan(request, observed)?,
             Self::Encryption => super::components::encryption::plan(request, observed)?,
             Self::Schedule => backups::plan(request, setup)?,
+            Self::Upgrade(stage) => stage.plan(request, observed)?,
         };
         if let Some(broken) = &request.repaired {
             repair::limit(&mut plan, self, broken);

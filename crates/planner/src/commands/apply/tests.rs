@@ -29,6 +29,7 @@ pub(crate) fn listed(name: &str, is_control_plane: bool) -> ListedNode {
         is_control_plane,
         is_ready: true,
         is_cordoned: false,
+        release: None,
     }
 }
 
@@ -40,6 +41,7 @@ pub(crate) fn bare(member: &MemberSpec) -> NodeFacts {
         ca: None,
         frontend: Vec::new(),
         manifests: [false; 3],
+        releases: [const { None }; 3],
         has_etcd: false,
         has_kubelet_flags: false,
         lacks_certificate: false,
@@ -117,6 +119,7 @@ pub(crate) fn stock() -> ClusterNodes {
         other_nodes: Vec::new(),
         has_tokens: false,
         saved_labels: Vec::new(),
+        upgrading: Vec::new(),
         published_frontend: None,
         absent: Vec::new(),
         nodes,

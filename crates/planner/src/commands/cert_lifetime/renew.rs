@@ -20,6 +20,9 @@ use crate::request::{CertificateRequest, SetupRequest};
 
 const RENEW_CA: &str = "renew the CA";
 
+/// The description of the steps that renew leaves.
+pub const RENEW_LEAVES: &str = "renew certificates";
+
 /// An apiserver makes a certificate for its own requests when it starts, which in most releases
 /// lasts a year. One that is older than this many seconds might not last until the next renewal.
 const MAX_APISERVER_AGE: u64 = 60 * 24 * 3600;
@@ -109,6 +112,18 @@ pub fn plan_all(
     );
     draft.restart_and_verify(&down)?;
     Ok(draft.finish_renewal("certs renew", "renew all certificates"))
+}
+
+/// Plans only the new files for the leaves on `nodes`, for a caller that restarts their readers anyway.
+///
+/// # Errors
+/// A certificate that is about to expire has no CA's key.
+pub(crate) fn plan_files(request: &Renewal<'_>, nodes: &[NodeName]) -> Result<Plan, Refusal> {
+    let mut draft = Draft::new(request);
+    draft.renew_leaves(request.found.leaf_validity, None, |node| {
+        nodes.contains(node)
+    })?;
+    Ok(draft.plan)
 }
 
 /// Returns the programs that an abandoned run was to bring back, and whose processes are still the
@@ -259,7 +274,7 @@ impl Draft<'_> {
         let mut skipped = Vec::new();
         let mut limiting = Vec::new();
         let mut ends = Vec::new();
-        self.edit("renew certificates", |file, chain| {
+        self.edit(RENEW_LEAVES, |file, chain| {
             let is_due = |first: &&mut CertificateFacts| {
                 !first.is_ca() && within.is_none_or(|days| first.days_left(now) < days)
             };

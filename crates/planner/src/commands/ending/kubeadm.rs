@@ -9,10 +9,10 @@ use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdVersion, KubernetesVersion, Refusal, RefusalId, Topology};
-use etcdha_steps::{Action, EditKubeProxy, KubeProxyEdit, Plan, Step, Target, UpdateKubeadmConfig};
+use etcdha_steps::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 
 use super::after_move;
-use crate::commands::apply::clients::set_config_map_server;
+use crate::commands::apply::kube_proxy::change_image;
 use crate::kubeadm_config::update::{self, Observed, by_hand};
 
 /// The manifests of the masters that could be read.
@@ -69,7 +69,8 @@ impl ReleaseEdit {
         if let Some((image, release)) = image.zip(image.and_then(EtcdVersion::from_image))
             && live.names_other_etcd(&release)
         {
-            live.with_etcd(image, &release, false).map_err(by_hand)?;
+            live.with_etcd(image, &release, false, None)
+                .map_err(by_hand)?;
         }
         if live.changes.is_empty() {
             return Ok(None);
@@ -89,16 +90,8 @@ impl ReleaseEdit {
     /// operator has chosen.
     pub fn plan(self, facts: &ClusterNodes) -> Plan {
         let mut steps = Vec::new();
-        if let (Some((from, to)), Some(config_map)) = (self.kube_proxy, facts.kube_proxy_map()) {
-            let edit = KubeProxyEdit::Image { from, to };
-            if facts.kube_proxy.lacks(&edit) {
-                let api = facts.api.clone();
-                let edit = Action::EditKubeProxy(EditKubeProxy { api, edit });
-                steps.push(Step::new(Target::Cluster, edit));
-            }
-            if !steps.is_empty() || config_map.is_restart_due {
-                steps.push(set_config_map_server(facts, config_map, &config_map.server));
-            }
+        if let Some((from, to)) = self.kube_proxy {
+            steps.extend(change_image(facts, from, to));
         }
         let update = Action::UpdateKubeadmConfig(self.step);
         steps.push(Step::new(Target::Cluster, update));

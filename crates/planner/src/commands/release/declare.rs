@@ -55,8 +55,9 @@ fn edited_config(
     if live.is_external() {
         return Ok(None);
     }
+    let next = cluster.options.next_kubernetes.as_ref();
     let after = live
-        .with_etcd(image, &request.to, request.is_downgrade)
+        .with_etcd(image, &request.to, request.is_downgrade, next)
         .map_err(refuse)?;
     let step = UpdateKubeadmConfig {
         after,

@@ -150,6 +150,7 @@ fn restart(
         needs_spare_member: true,
         accepts_force_flag: request.ignore_lint.iter().any(|rule| rule == FORCE_RULE),
         api_pause: ApiPause::Announce,
+        is_upgrade: false,
     };
     let situation = Situation::new(&request.spec, &facts.view, &facts.surroundings);
     let mut rolling = Rolling::new(situation, policy)?;

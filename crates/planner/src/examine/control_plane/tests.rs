@@ -449,6 +449,7 @@ fn a_node_that_the_cluster_file_lacks_is_named_with_any_number_of_masters() {
                 is_control_plane: false,
                 is_ready,
                 is_cordoned: false,
+                release: None,
             }];
         })
     };

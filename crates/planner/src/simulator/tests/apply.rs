@@ -51,10 +51,11 @@ fn plan_members(
     plan_request(request, &Options::default(), &cluster)
 }
 
-fn order_request() -> OrderRequest {
+pub(super) fn order_request() -> OrderRequest {
     OrderRequest {
         add: AddRequest::new(Vec::new()),
         is_new: false,
+        may_upgrade: true,
         was_restarting: false,
         remove_again: Vec::new(),
     }

@@ -20,6 +20,7 @@ mod rebuild;
 mod reset;
 mod restore;
 mod rules;
+mod upgrade;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -24,7 +24,8 @@ use serde_json::Value;
 
 use super::{etcd, joint_start};
 use crate::apply::observe::{etcd_hosts, observe_node};
-use crate::apply::{ApplyRequest, absent, check_hosts, preflight, shared_files};
+use crate::apply::{ApplyRequest, absent, check_hosts, shared_files};
+use crate::hosts::answering;
 use crate::{Cluster, ObserveError};
 
 /// Hosts without a cluster.
@@ -180,9 +181,10 @@ pub(crate) fn expected_facts(
         other_nodes: Vec::new(),
         has_tokens: false,
         saved_labels: Vec::new(),
+        upgrading: Vec::new(),
         published_frontend: None,
         nodes,
-        etcd_hosts: etcd_hosts(spec, &preflight::reachable(spec))?,
+        etcd_hosts: etcd_hosts(spec, &answering::reachable(spec))?,
         absent: Vec::new(),
     })
 }

@@ -7,8 +7,8 @@ use std::path::Path;
 use etcdha_host::node::Node;
 use etcdha_host::{kubeadm, probe, stat};
 use etcdha_inventory::nodes::{ClusterNodes, Missing, Model, NewHost, NodeFacts};
-use etcdha_manifest::kubeadm::NewMaster;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_manifest::kubeadm::{ClusterConfiguration, NewMaster};
 use etcdha_model::systemd::Service;
 use etcdha_planner::commands::apply::join;
 use etcdha_planner::commands::apply::masters::rendered_pods;
@@ -72,14 +72,23 @@ pub(crate) fn render(
     facts: &NodeFacts,
     renderer: &Node,
 ) -> Result<Vec<ComponentPod>, ObserveError> {
-    let planning = request.planning();
-    let master = NewMaster {
-        cri_socket: Some(UNUSED_SOCKET),
-        ..join::new_master(&planning, cluster, facts)
-    };
-    let config = cluster.kubeadm.config.for_rendering(&master);
+    let config = file_for_rendering(request, cluster, &cluster.kubeadm.config, facts);
     let paths = Component::ALL.map(Component::manifest);
-    let manifests = kubeadm::render_control_plane(&renderer.host, &config, &paths);
+    let manifests = kubeadm::render_control_plane(&renderer.host, "kubeadm", &config, &paths);
     let manifests = manifests.map_err(|error| format!("{error}: {}", error.source));
     Ok(rendered_pods(&renderer.name, manifests)?)
+}
+
+/// Returns the file from which kubeadm writes the pods of a master, with `config` for the cluster.
+pub(crate) fn file_for_rendering(
+    request: &ApplyRequest,
+    cluster: &ClusterNodes,
+    config: &ClusterConfiguration,
+    facts: &NodeFacts,
+) -> String {
+    let planning = request.planning();
+    config.for_rendering(&NewMaster {
+        cri_socket: Some(UNUSED_SOCKET),
+        ..join::new_master(&planning, cluster, facts)
+    })
 }

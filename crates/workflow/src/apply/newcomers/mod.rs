@@ -6,7 +6,7 @@ mod model;
 use etcdha_host::parallel_map;
 use etcdha_inventory::nodes::{ClusterNodes, Newcomers};
 use etcdha_planner::commands::apply::newcomers::compare;
-pub(crate) use host::{UNUSED_SOCKET, render};
+pub(crate) use host::{UNUSED_SOCKET, file_for_rendering, render};
 
 use super::ApplyRequest;
 use crate::ObserveError;

@@ -26,9 +26,8 @@ use super::{
     with_kubeconfig,
 };
 use crate::ObserveError;
-use crate::apply::observe::find_source;
-use crate::apply::preflight::reachable;
 use crate::certs::retired;
+use crate::hosts::answering;
 use crate::maintenance::{self, RollingRequest};
 use crate::run::phases::{Phase, Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
@@ -226,7 +225,12 @@ impl Sources {
 pub async fn plan_pod_restarts(request: &RollingRequest) -> Result<Plan, ObserveError> {
     let spec = &request.spec;
     let pods = Box::pin(retired::older_pods(spec)).await?;
-    let (_, api, _) = Box::pin(find_source(spec, &reachable(spec), ApiClient::TIMEOUT)).await?;
+    let (_, api, _) = Box::pin(answering::find_source(
+        spec,
+        &answering::reachable(spec),
+        ApiClient::TIMEOUT,
+    ))
+    .await?;
     Ok(older_pods::plan(&pods, api, request.options().wait_seconds))
 }
 

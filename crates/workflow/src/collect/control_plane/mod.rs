@@ -341,6 +341,13 @@ fn add_objects(spec: &ClusterSpec, objects: &Objects, facts: &mut ControlPlaneFa
         }
     }
     for node in &objects.nodes {
+        if let Some(release) = node.release.clone() {
+            facts
+                .kubelet_releases
+                .entry(release)
+                .or_default()
+                .push(node.name.clone());
+        }
         match spec.members.iter().find(|member| is_node_of(member, node)) {
             None => facts.undeclared_nodes.push(node.clone()),
             Some(member) if member.is_worker() && !node.is_ready => {

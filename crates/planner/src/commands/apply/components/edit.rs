@@ -14,8 +14,7 @@ use etcdha_steps::{ComponentFileCopy, FileExpectation, SettingChange, WriteFile}
 
 use super::Wanted;
 use crate::Planning;
-use crate::commands::apply::masters::{pod_of, text_of};
-use crate::member_files::MANIFEST_MODE;
+use crate::commands::apply::masters::{pod_of, replacing_manifest, text_of};
 use crate::request::NodesRequest;
 
 const ENCRYPTION_FLAG: &str = ApiserverSpec::ENCRYPTION_FLAG;
@@ -145,18 +144,11 @@ fn turn<'a>(
                 .iter()
                 .any(|file| keys.map(Path::new) == Some(&file.path)),
         files,
-        manifest: WriteFile {
-            what: format!("{} with the settings of the file", component.name()),
-            path: component.manifest().into(),
-            mode: found
-                .facts
-                .manifest
-                .as_ref()
-                .map_or(MANIFEST_MODE, |file| file.mode),
-            contents: text.edited(&contents),
-            expect: FileExpectation::of_text(&text),
-            starts: None,
-        },
+        manifest: replacing_manifest(
+            &found.facts,
+            format!("{} with the settings of the file", component.name()),
+            &contents,
+        ),
     })
 }
 

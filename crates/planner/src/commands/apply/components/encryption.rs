@@ -18,15 +18,15 @@ use etcdha_steps::{
     RestartProgram, RewriteEncrypted, Serves, Starter, Step, Target,
 };
 
-use super::START_TIMEOUT;
+use super::restart;
+use crate::Planning;
 use crate::commands::apply::ApplyFacts;
 use crate::commands::apply::masters::pod_of;
 use crate::commands::defrag;
-use crate::guards::known::{not_collected, require, require_cluster};
+use crate::guards::known::{not_collected, require};
 use crate::guards::rotation::ensure_no_rotation_of_kubernetes;
 use crate::request::{NodesRequest, WorkflowRequest};
-use crate::rolling::{Rolling, RollingCluster, Situation, Surroundings, controller_manager};
-use crate::{Options, Planning};
+use crate::rolling::{RollingCluster, controller_manager};
 
 const FLAG: &str = ApiserverSpec::ENCRYPTION_FLAG;
 
@@ -178,19 +178,14 @@ fn switch_on(
     path: &Path,
 ) -> Result<Plan, Refusal> {
     ensure_no_rotation_of_kubernetes(&observed.inventory)?;
-    let (spec, view) = require_cluster(&observed.inventory)?;
     let (_, facts) = observed.require_nodes()?;
-    let surroundings =
-        Surroundings::of(&observed.inventory, request.wait_seconds.min(START_TIMEOUT))?;
+    let surroundings = restart::surroundings(request, &observed.inventory)?;
     let apiserver_of = |name: &NodeName| {
         surroundings
             .apiserver(name)
             .ok_or_else(|| not_collected(format!("the apiserver of {name}")))
     };
-    let mut rolling = Rolling::new(
-        Situation::new(spec, view, &surroundings),
-        super::policy(request),
-    )?;
+    let mut rolling = restart::rolling(request, &observed.inventory, &surroundings, false)?;
     for found in apiservers(settings) {
         let name = &found.facts.node;
         if settings.encryption.masters.get(name) == Some(&EncryptionState::Encrypts) {
@@ -211,6 +206,7 @@ fn switch_on(
         let proof = ProveComponent {
             serves: Serves::Apiserver(Box::new(apiserver.wait.clone())),
             old_processes: found.processes.clone(),
+            release: None,
         };
         rolling.drained(Some(apiserver).filter(|found| found.is_ready), |rolling| {
             for action in [
@@ -262,12 +258,7 @@ fn drop_history(
     inventory: &Inventory,
     plan: &mut Plan,
 ) -> Result<(), Refusal> {
-    let options = Options {
-        allow_quorum_risk: request.allows_pause,
-        is_reviewed: request.is_reviewed,
-        wait_seconds: request.wait_seconds,
-        interrupted: None,
-    };
+    let options = request.options();
     let turns = defrag::plan(&RollingCluster::of(inventory, &options)?, &[], true)?;
     let revision = Compact::CURRENT;
     let compact = Action::Compact(Compact { revision });

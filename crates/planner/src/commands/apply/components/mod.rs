@@ -1,5 +1,6 @@
 //! Gives the apiservers, controller managers and schedulers the flags, volumes and files that the cluster
-//! file declares. `edit.rs` works out what one master lacks, and this file orders the restarts.
+//! file declares. `edit.rs` works out what one master lacks, this file orders the restarts, and
+//! `restart.rs` has the steps of one.
 //!
 //! For each component, the masters take turns. A failed turn is undone and ends the run, so the masters
 //! after it are not touched. kubeadm's configuration is changed last, because `kubeadm upgrade` and new
@@ -10,34 +11,29 @@
 
 mod edit;
 pub(super) mod encryption;
+pub(super) mod restart;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use std::collections::BTreeSet;
 
 use etcdha_inventory::Inventory;
-use etcdha_inventory::node_setup::{ComponentFacts, ComponentSettings, ConfiguredComponent};
+use etcdha_inventory::node_setup::{ComponentFacts, ComponentSettings};
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, DeclaredNames};
 use etcdha_model::{
     ClusterSpec, ComponentSpec, ExtraArg, Refusal, RefusalId, counted, without_secret,
 };
-use etcdha_steps::{
-    Action, ChangeComponent, CopySecret, Plan, ProveComponent, RecordSettings, Serves, Step,
-    Target, UpdateKubeadmConfig, WaitComponent,
-};
+use etcdha_steps::{Action, CopySecret, Plan, RecordSettings, Step, Target, UpdateKubeadmConfig};
 
 use crate::Planning;
 use crate::commands::apply::ApplyFacts;
 use crate::commands::apply::masters::pod_of;
-use crate::guards::known::{require, require_cluster};
+use crate::guards::known::require;
 use crate::request::{NodesRequest, WorkflowRequest};
-use crate::rolling::{Apiserver, Policy, Rolling, Situation, Surroundings};
 use edit::Turn;
-
-/// The longest wait for a restarted component, in seconds. The API may be down meanwhile.
-const START_TIMEOUT: u64 = 180;
+use restart::ComponentRestart;
 
 /// What the file asks of one component.
 #[derive(Clone)]
@@ -139,7 +135,7 @@ pub fn configurations_to_render(
     ]))
 }
 
-/// Returns true if a component has to restart, so that the plan needs [`Surroundings::NEEDS`].
+/// Returns true if a component has to restart, so that the plan needs what the turns depend on.
 ///
 /// # Errors
 /// A setting can't work.
@@ -304,73 +300,22 @@ fn record(
     (before != after).then(|| Step::new(Target::Cluster, Action::RecordSettings(Box::new(record))))
 }
 
-fn policy(request: &Planning<NodesRequest>) -> Policy {
-    Policy {
-        allow_quorum_risk: request.allows_pause,
-        is_reviewed: request.is_reviewed,
-        ..Policy::default()
-    }
-}
-
 fn take_turns(
     request: &Planning<NodesRequest>,
     inventory: &Inventory,
     turns: Vec<Turn<'_>>,
 ) -> Result<Plan, Refusal> {
-    let (spec, view) = require_cluster(inventory)?;
-    let deadline_seconds = request.wait_seconds.min(START_TIMEOUT);
-    let surroundings = Surroundings::of(inventory, deadline_seconds)?;
-    let mut rolling = Rolling::new(Situation::new(spec, view, &surroundings), policy(request))?;
+    let surroundings = restart::surroundings(request, inventory)?;
+    let mut rolling = restart::rolling(request, inventory, &surroundings, false)?;
     for turn in turns {
-        let ConfiguredComponent {
-            facts, processes, ..
-        } = turn.found;
-        let (node, program) = (&facts.node, facts.component.name());
-        let apiserver = surroundings
-            .apiserver(node)
-            .filter(|_| facts.component == Component::Apiserver);
-        let elected = etcdha_inventory::control_plane::ELECTED
-            .iter()
-            .find(|elected| elected.name == program);
-        let serves = match (apiserver, elected) {
-            (Some(apiserver), _) => Serves::Apiserver(Box::new(apiserver.wait.clone())),
-            (None, Some(elected)) => Serves::Other(WaitComponent {
-                program: program.to_owned(),
-                port: elected.port,
-                deadline_seconds,
-            }),
-            (None, None) => {
-                let what = format!("the apiserver of {node} can't be asked whether it serves");
-                let fix = format!("check its manifest, and the cluster's CA on {node}");
-                return Err(Refusal::new(RefusalId::HostUnexpected, what, fix));
-            }
-        };
-        let ready = apiserver.filter(|apiserver| apiserver.is_ready);
-        let has_served = apiserver.map_or(!processes.is_empty(), |_| ready.is_some());
-        let change = ChangeComponent {
+        let turn = ComponentRestart {
+            facts: &turn.found.facts,
+            processes: &turn.found.processes,
             manifest: turn.manifest,
             files: turn.files,
-            serves: has_served.then(|| serves.clone()),
+            release: None,
         };
-        let proof = ProveComponent {
-            serves,
-            old_processes: processes.clone(),
-        };
-        rolling.drained(ready, |rolling| {
-            rolling
-                .plan
-                .steps
-                .push(Step::new(node, Action::ChangeComponent(Box::new(change))));
-            rolling
-                .plan
-                .steps
-                .push(Step::new(node, Action::ProveComponent(Box::new(proof))));
-            let next = apiserver.and_then(Apiserver::after_restart);
-            rolling
-                .plan
-                .steps
-                .extend(next.map(|action| Step::new(node, action)));
-        })?;
+        restart::add(&mut rolling, request, &surroundings, turn)?;
     }
     Ok(rolling.plan)
 }

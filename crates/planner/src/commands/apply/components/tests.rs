@@ -2,7 +2,9 @@ use std::collections::BTreeMap;
 
 use etcdha_examples::{POD, add_apiservers, inventory, spec_with_endpoint, view};
 use etcdha_inventory::Fact;
-use etcdha_inventory::node_setup::{ComponentFacts, FoundFile, RenderedComponent};
+use etcdha_inventory::node_setup::{
+    ComponentFacts, ConfiguredComponent, FoundFile, RenderedComponent,
+};
 use etcdha_manifest::kubeadm::component::ComponentPod;
 use etcdha_model::{ComponentFile, ExtraArg, ExtraVolume};
 

@@ -50,9 +50,7 @@ pub(super) fn of_running(
                 let running = on_masters(masters, declared, of_master);
                 let difference = Difference::among(field, declared, running.chain(stored))?;
                 Some(match field {
-                    "kubernetes.version" => {
-                        difference.or_else("kubeadm upgrade changes the release")
-                    }
+                    "kubernetes.version" => difference.or_else("Kubernetes has no downgrade"),
                     _ => difference,
                 })
             }),

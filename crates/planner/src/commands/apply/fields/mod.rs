@@ -13,7 +13,9 @@ use etcdha_inventory::Inventory;
 use etcdha_inventory::node_setup::MasterSettings;
 use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::kubeadm::UserConfig;
-use etcdha_model::{Fix, Refusal, RefusalId};
+use etcdha_model::{Fix, Refusal, RefusalId, Topology};
+
+use super::upgrade::Due;
 
 /// A field whose value in the file is not the cluster's.
 struct Difference {
@@ -84,6 +86,13 @@ pub fn check(
     let mut found = etcd::of_running(spec, inventory, masters);
     if let Some(nodes) = nodes {
         found.extend(kubernetes::of_running(spec, nodes, masters, kubeadm));
+        if Due::of(spec, nodes).is_some() {
+            // The upgrade puts a newer release of a stacked etcd into the file.
+            let is_stacked = spec.topology == Topology::Stacked;
+            found.retain(|it| {
+                it.field != "kubernetes.version" && !(is_stacked && it.field == "etcd.version")
+            });
+        }
     }
     tracing::info!(
         differing = ?Vec::from_iter(found.iter().map(|it| &it.field)),

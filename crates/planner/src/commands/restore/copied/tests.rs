@@ -94,6 +94,7 @@ fn stored(keys: &Files) -> StoredControlPlane {
         is_control_plane: name == "m1",
         is_ready: false,
         is_cordoned: false,
+        release: None,
     };
     let manifests = MANIFESTS.map(|(name, text)| (name.to_owned(), text.to_owned()));
     let mut stored = StoredControlPlane {

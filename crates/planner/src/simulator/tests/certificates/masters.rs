@@ -168,6 +168,7 @@ pub(crate) fn cluster() -> WithCertificates {
             is_control_plane: true,
             is_ready: true,
             is_cordoned: false,
+            release: None,
         });
     }
     found

@@ -324,6 +324,7 @@ impl Cluster {
         let ordering = OrderRequest {
             add: AddRequest::new(Vec::new()),
             is_new: false,
+            may_upgrade: true,
             was_restarting: false,
             remove_again: Vec::new(),
         };

@@ -1,5 +1,4 @@
-//! Finds and evicts the pods that have run since before pods were given their present CA. Most clients
-//! read the CA only when they start.
+//! Lists and evicts the pods that have not ended.
 
 use etcdha_model::kubernetes::config_map_path;
 use jiff::Timestamp;
@@ -11,8 +10,7 @@ use super::key_users::{full_name, tokens_of};
 use super::nodes::items;
 use super::pages::Pages;
 
-const UNFINISHED_PODS: &str =
-    "/api/v1/pods?fieldSelector=status.phase%21%3DSucceeded,status.phase%21%3DFailed";
+const UNFINISHED: &str = "fieldSelector=status.phase%21%3DSucceeded,status.phase%21%3DFailed";
 
 /// A pod that has not ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,10 +20,48 @@ pub struct LivePod {
     pub uid: String,
     /// The UID of the controller that would replace it. A Job would lose its work, so that is none.
     pub controller: Option<String>,
+    pub is_of_job: bool,
+    /// True for a static pod and for that of a DaemonSet, which no eviction moves.
+    pub is_bound_to_node: bool,
+    /// The Node that it runs on.
+    pub node: String,
     pub is_ready: bool,
     pub is_terminating: bool,
-    /// True if it has a token, and a container from before the present CA.
+    /// True if it has a token, and a container from before pods were given their present CA. Most
+    /// clients read the CA only when they start. Only [`live_pods`] finds this out.
     pub is_older: bool,
+}
+
+impl LivePod {
+    pub fn namespace(&self) -> &str {
+        self.name.split('/').next().unwrap_or_default()
+    }
+
+    /// True if nothing would start it again after an eviction.
+    pub fn lacks_controller(&self) -> bool {
+        self.controller.is_none() && !self.is_of_job && !self.is_bound_to_node
+    }
+}
+
+/// Lists the pods of a Node that have not ended.
+pub async fn pods_on_node(access: &ApiAccess, node: &str) -> Result<Vec<LivePod>, ApiError> {
+    let path = format!("/api/v1/pods?{UNFINISHED},spec.nodeName%3D{node}");
+    list(access, &path, Timestamp::MIN).await
+}
+
+/// Lists the pods of a namespace that have not ended.
+pub async fn pods_in_namespace(access: &ApiAccess, name: &str) -> Result<Vec<LivePod>, ApiError> {
+    let path = format!("/api/v1/namespaces/{name}/pods?{UNFINISHED}");
+    list(access, &path, Timestamp::MIN).await
+}
+
+async fn list(
+    access: &ApiAccess,
+    path: &str,
+    ca_changed: Timestamp,
+) -> Result<Vec<LivePod>, ApiError> {
+    let describe = |pod: &Value| describe(pod, ca_changed);
+    Pages::new(access, path).collect(describe).await
 }
 
 /// Lists the pods of all namespaces that have not ended.
@@ -34,8 +70,8 @@ pub async fn live_pods(access: &ApiAccess) -> Result<Vec<LivePod>, ApiError> {
     let published = access.object(&path).await?.unwrap_or_default();
     let changes = items(&published["metadata"]["managedFields"]);
     let changed = changes.filter_map(|change| time(&change["time"])).max();
-    let describe = |pod: &Value| describe(pod, changed.unwrap_or(Timestamp::MAX));
-    Pages::new(access, UNFINISHED_PODS).collect(describe).await
+    let path = format!("/api/v1/pods?{UNFINISHED}");
+    list(access, &path, changed.unwrap_or(Timestamp::MAX)).await
 }
 
 /// Lists the names of the older pods.
@@ -52,7 +88,12 @@ fn describe(pod: &Value, changed: Timestamp) -> LivePod {
         items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
     let mut starts = containers.filter_map(|it| time(&it["state"]["running"]["startedAt"]));
     let controller = items(&metadata["ownerReferences"]).find(|it| it["controller"] == true);
+    let kind = controller.and_then(|it| it["kind"].as_str());
+    let is_static = !metadata["annotations"]["kubernetes.io/config.mirror"].is_null();
     LivePod {
+        is_of_job: kind == Some("Job"),
+        is_bound_to_node: is_static || kind == Some("DaemonSet"),
+        node: text(&pod["spec"]["nodeName"]),
         name: full_name(pod),
         uid: text(&metadata["uid"]),
         controller: controller
