@@ -2,12 +2,17 @@
  * and ends when it is told to. scripts/kubernetes makes it static and puts it into the image that
  * containerd's sandbox_image names. */
 #include <signal.h>
+#include <string.h>
 #include <sys/wait.h>
 
-int main(void) {
+int main(int argc, char **argv) {
     sigset_t awaited;
     int number;
 
+    /* Before an upgrade, kubeadm runs a Job with "/pause -v", which has to end. */
+    if (argc > 1 && strcmp(argv[1], "-v") == 0) {
+        return 0;
+    }
     sigemptyset(&awaited);
     sigaddset(&awaited, SIGINT);
     sigaddset(&awaited, SIGTERM);

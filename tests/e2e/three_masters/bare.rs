@@ -8,7 +8,7 @@ use etcdha_testbed::kubernetes::{Kubernetes, SHARED_MACHINE};
 use etcdha_testbed::{BedConfig, Host, Output, capture, wait};
 use serde_json::Value;
 
-use super::apply::{Fault, interrupt_every_step, read};
+use super::apply::{Fault, interrupt_every_step, read, reinstall};
 use crate::guide::{Guide, words};
 use crate::kubernetes::masters::{ETCD, Masters, READY};
 use crate::kubernetes::packages;
@@ -156,6 +156,17 @@ fn is_bare(masters: &Masters, name: &str) {
     let left = "pgrep -a 'etcd$|kube-apiserver|haproxy|nginx|keepalived'; nft list tables | grep etcdha; \
                 ip route show table all | grep 169.254.247";
     assert_eq!(host.run(&["sh", "-c", left]).unwrap().stdout, "", "{name}");
+}
+
+/// Cuts the power of these hosts, and boots them as new installations.
+pub(super) fn reinstall_all(masters: &Masters, names: &[&str]) {
+    let hosts = names.iter().map(|name| masters.host(name));
+    hosts.clone().for_each(|host| host.power_off().unwrap());
+    for host in hosts {
+        reinstall(host);
+        let has_sshd = || host.check(&words("systemctl is-active ssh"));
+        wait::until("sshd", READY, has_sshd).unwrap();
+    }
 }
 
 /// kubectl on the operator's machine.

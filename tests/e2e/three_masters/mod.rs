@@ -31,6 +31,7 @@ mod traffic;
 mod upgrade;
 mod verdict;
 mod worst_day;
+mod writer;
 
 use crate::kubernetes::masters::Masters;
 

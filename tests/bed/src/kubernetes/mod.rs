@@ -36,6 +36,7 @@ mod kubeadm;
 mod kubectl;
 mod kubelet;
 mod pods;
+mod previous_release;
 mod programs;
 mod sample_objects;
 mod saved_cluster;
@@ -54,6 +55,7 @@ pub(crate) use kubelet::{
     arguments as kubelet_arguments, configuration as kubelet_configuration, get,
 };
 pub(crate) use pods::{running, status};
+pub use previous_release::Installer;
 pub use programs::{Kubernetes, Version};
 pub use sample_objects::{create_sample_objects, verify_sample_objects};
 pub use saved_cluster::StockCluster;

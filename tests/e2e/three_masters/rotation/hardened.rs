@@ -6,16 +6,16 @@
 
 use std::fs;
 
-use etcdha_testbed::{capture, wait};
+use etcdha_testbed::capture;
 
 use super::{PKI, kubectl, wait_for_account};
 use crate::every_command::{midway, next_backup};
 use crate::guide::words;
-use crate::kubernetes::masters::{Masters, READY};
+use crate::kubernetes::masters::Masters;
 use crate::support::json;
 use crate::takeover::fixture::{assert_has, etcdha, shell};
-use crate::three_masters::apply::{read, reinstall};
-use crate::three_masters::bare::{bare, declare, edit, is_complete};
+use crate::three_masters::apply::read;
+use crate::three_masters::bare::{bare, declare, edit, is_complete, reinstall_all};
 
 const NODES: [&str; 2] = ["m1", "w1"];
 
@@ -258,15 +258,6 @@ fn declare_encrypted_backups(masters: &Masters, names: &[&str]) {
         key["recipient"]
     );
     declare(masters, names, &settings);
-}
-
-fn reinstall_all(masters: &Masters, names: &[&str]) {
-    for host in names.iter().map(|name| masters.host(name)) {
-        host.power_off().unwrap();
-        reinstall(host);
-        let has_sshd = || host.check(&words("systemctl is-active ssh"));
-        wait::until("sshd", READY, has_sshd).unwrap();
-    }
 }
 
 #[test]

@@ -17,7 +17,6 @@
 
 mod hardened;
 mod moved_files;
-mod writer;
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -27,11 +26,11 @@ use std::time::Instant;
 
 use etcdha_testbed::{Host, run, wait};
 
-use self::writer::Writer;
 use super::NAMES;
 use super::apply::{Fault, interrupt_every_step, read};
 use super::bare::{bare, declare, edit, is_complete, member_line};
 use super::upgrade::{install_previous_release, kubeadm_upgrade};
+use super::writer::Writer;
 use crate::guide::words;
 use crate::kubernetes::masters::{Masters, READY};
 use crate::takeover::fixture::{assert_has, etcdha, shell};
@@ -106,7 +105,7 @@ fn snapshots(masters: &Masters, directory: &str) -> Vec<String> {
     names
 }
 
-fn kubectl(masters: &Masters, line: &str) -> String {
+pub(super) fn kubectl(masters: &Masters, line: &str) -> String {
     let script = format!("kubectl --kubeconfig /etc/kubernetes/admin.conf {line}");
     masters
         .host("m1")
@@ -116,7 +115,7 @@ fn kubectl(masters: &Masters, line: &str) -> String {
 }
 
 /// The controller manager creates the default account of a namespace some time after the namespace.
-fn wait_for_account(masters: &Masters, namespace: &str) {
+pub(super) fn wait_for_account(masters: &Masters, namespace: &str) {
     wait::until("the default service account", READY, || {
         masters
             .kubectl("m1")
