@@ -60,6 +60,8 @@ enum Command {
     BenchSave(bench::CommonOptions),
     /// Measure apply and doctor with 10 and 100 workers
     BenchScale(bench::CommonOptions),
+    /// Benchmark an upgrade of Kubernetes by apply against kubeadm's procedure
+    BenchUpgrade(bench::CommonOptions),
     /// Time commands on three masters, nearby and from far away
     BenchCommands(bench::CommandsOptions),
     /// Benchmark growth by etcdha against etcdctl, and the pause of each membership change
@@ -121,6 +123,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::BenchRestore(options) => bench::run_restore(&options),
         Command::BenchSave(options) => bench::run_save(&options),
         Command::BenchScale(options) => bench::run_scale(&options),
+        Command::BenchUpgrade(options) => bench::run_upgrade(&options),
         Command::BenchCommands(options) => bench::run_commands(&options),
         Command::BenchDefrag(options) => bench::run_defrag(&options),
         Command::BenchMembers(options) => bench::run_members(&options),

@@ -19,6 +19,7 @@ mod run;
 mod save;
 mod scale;
 mod tools;
+mod upgrade;
 
 pub(crate) use apply::{ApplyOptions, run as run_apply};
 pub(crate) use by_ssh::run as run_by_ssh;
@@ -34,6 +35,7 @@ pub(crate) use restore::{RestoreOptions, run as run_restore};
 pub(crate) use run::run;
 pub(crate) use save::run as run_save;
 pub(crate) use scale::run as run_scale;
+pub(crate) use upgrade::run as run_upgrade;
 
 /// If this variable is set, some benchmarks also print the progress of etcdha, which has the time of
 /// each step.
