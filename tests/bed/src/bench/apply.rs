@@ -155,7 +155,9 @@ pub(super) fn bare_by_apply(hosts: &Hosts) -> Result<Instant> {
     let m1 = hosts.bed.host("m1");
     crate::kubernetes::write_kubeadm_config(m1, "")?;
     let init = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nskipPhases: [addon/coredns]\n---\n";
+    // The cluster gets the release of the hosts' kubeadm, which may be the previous one.
     let config = std::fs::read_to_string(m1.path(KUBEADM_CONFIG))?;
+    let config = config.replace("\nkubernetesVersion:", "\n# kubernetesVersion:");
     hosts
         .operator
         .write("kubeadm.yaml", &format!("{init}{config}"))?;

@@ -14,8 +14,8 @@ use crate::wait;
 
 const LIMIT: f64 = 0.6;
 
-/// The steps of Kubernetes' page "Upgrading kubeadm clusters", without pauses. kubectl is repeated,
-/// because a new kubelet restarts its master's apiserver.
+/// The steps of Kubernetes' page "Upgrading kubeadm clusters", without pauses. Commands are repeated,
+/// because a new kubelet restarts its master's apiserver. The hosts have no CoreDNS.
 const BY_HAND: &str = r#"set -e
 kubectl() { until ssh m1 sudo kubectl --kubeconfig /etc/kubernetes/admin.conf "$@"; do sleep 1; done; }
 install() {
@@ -26,7 +26,8 @@ for node in m1 m2 m3 w1; do
     ssh $node sudo sed -i s/${OLD%.*}/${NEW%.*}/ /etc/apt/sources.list.d/kubernetes.list
     install kubeadm
     if [ $node = m1 ]; then
-        ssh $node sudo kubeadm upgrade apply $NEW --yes
+        ssh $node sudo kubeadm upgrade apply $NEW --yes \
+            --ignore-preflight-errors=CoreDNSUnsupportedPlugins,CoreDNSMigration
     else
         until ssh $node sudo kubeadm upgrade node; do sleep 1; done
     fi
