@@ -50,6 +50,16 @@ pub(super) struct Writes {
     pub(super) failed: Vec<String>,
 }
 
+impl Writes {
+    /// A leader of etcd that hands over drops the proposals that reach it, which no client can prevent.
+    /// No other write may have failed.
+    pub(super) fn assert_served(&self) {
+        let is_dropped = |it: &String| it.contains("etcdserver") || it.contains("proposal dropped");
+        assert!(self.failed.iter().all(is_dropped), "{self:?}");
+        assert!(self.per_second >= 20.0, "{self:?}");
+    }
+}
+
 /// Returns the `spec` of a pod that runs a shell script with its host's programs and network.
 pub(super) fn pod_of_script(host: &Host, script: &str) -> Value {
     let images = host

@@ -280,15 +280,7 @@ fn all_keys_are_replaced_while_a_pod_writes() {
 
     let writes = writer.stop();
     println!("{writes:?}");
-    // A leader of etcd that hands over drops the proposals that reach it, which no client can prevent.
-    assert!(
-        writes
-            .failed
-            .iter()
-            .all(|failure| failure.contains("etcdserver") || failure.contains("proposal dropped")),
-        "{writes:?}"
-    );
-    assert!(writes.per_second >= 20.0, "{writes:?}");
+    writes.assert_served();
     assert_eq!(containers(masters, "-n writer"), old_containers);
     assert!(proxies().split(' ').all(|it| !old_proxies.contains(it)));
     let not_ready = "get events -A -o name --field-selector reason=NodeNotReady";

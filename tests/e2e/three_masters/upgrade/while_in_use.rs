@@ -74,7 +74,7 @@ fn outages_during(masters: &Masters, work: impl FnOnce() + Send) -> usize {
 }
 
 #[test]
-fn no_write_fails_and_afterwards_masters_are_replaced_and_rebuilt() {
+fn clients_keep_writing_and_afterwards_masters_are_replaced_and_rebuilt() {
     let masters = &cluster_with_history();
     let pod = Writer::in_pod(masters, "https://10.96.0.1");
     let outside = pod.outside();
@@ -99,7 +99,7 @@ fn no_write_fails_and_afterwards_masters_are_replaced_and_rebuilt() {
     let writes = [pod.stop(), outside.stop()];
     println!("upgraded in {time:.0?}: {writes:?}");
     for writer in writes {
-        assert!(writer.failed.is_empty() && writer.per_second > 10.0);
+        writer.assert_served();
     }
     assert!(web().lines().all(|pod| !web_before.contains(pod)));
     kubectl(masters, "-n writer delete pod writer");
