@@ -4,6 +4,7 @@
 //! Its folders don't depend on each other in a cycle, which `tests/source_rules` checks.
 
 pub mod agent;
+mod answering;
 pub mod apiserver;
 pub mod apply;
 pub mod bundle;

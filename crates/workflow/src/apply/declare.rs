@@ -17,8 +17,8 @@ use etcdha_steps::WriteFile;
 
 use super::ApplyRequest;
 use super::endpoint::observe_name;
+use crate::answering;
 use crate::config::writable::ensure_writable;
-use crate::hosts::answering;
 use crate::hosts::ca_location::ca_files;
 use crate::{Cluster, ObserveError};
 

@@ -24,8 +24,8 @@ use etcdha_planner::member_files::etcd_manifest;
 use etcdha_steps::{KUBELET_CONF, Plan, UpdateKubeadmConfig};
 
 use super::{ApplyRequest, observe, setup};
+use crate::answering;
 use crate::collect::observe_kubernetes;
-use crate::hosts::answering;
 use crate::hosts::ca_location::fall_back_to_copy;
 use crate::hosts::{applied, identity};
 use crate::kubeadm::update::etcd_pods;

@@ -16,7 +16,7 @@ use etcdha_planner::commands::apply::{ApplyFacts, create, etcd_only, order};
 
 use super::create::{Creation, etcd};
 use super::{ApplyRequest, Course, Planned, absent, declare, fields, observe, phase};
-use crate::hosts::answering;
+use crate::answering;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::member::phases::MemberChange;
 use crate::node::check::{SlowProbes, observe_hosts};

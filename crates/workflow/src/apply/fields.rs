@@ -11,7 +11,7 @@ use etcdha_steps::KubeadmJoin;
 use jiff::Timestamp;
 
 use super::ApplyRequest;
-use crate::hosts::answering;
+use crate::answering;
 use crate::hosts::etcd_setup::read_setup;
 use crate::{Cluster, ObserveError, Refusal};
 

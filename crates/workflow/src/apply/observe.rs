@@ -34,8 +34,8 @@ use zeroize::Zeroizing;
 
 use super::resolve::name_use;
 use super::{ApplyRequest, absent};
+use crate::answering;
 use crate::frontend::install::installed_addresses;
-use crate::hosts::answering;
 use crate::hosts::files::kubeconfig_server;
 use crate::hosts::kubelet;
 use crate::{Cluster, ObserveError, Refusal};

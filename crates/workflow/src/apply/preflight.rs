@@ -3,7 +3,7 @@
 use etcdha_model::MemberSpec;
 use etcdha_planner::commands::apply::preflight as planner;
 
-use crate::hosts::answering;
+use crate::answering;
 use crate::hosts::identity;
 use crate::{Cluster, Refusal};
 

@@ -11,7 +11,7 @@ use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 use etcdha_steps::KUBELET_CONF;
 
 use crate::Cluster;
-use crate::hosts::answering;
+use crate::answering;
 
 pub(super) fn resolve(
     spec: &Cluster,

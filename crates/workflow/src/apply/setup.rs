@@ -20,9 +20,9 @@ use etcdha_planner::commands::schedule::ScheduleRequest;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{ApplyRequest, absent, newcomers, observe, wipe};
+use crate::answering;
 use crate::certs::servers;
 use crate::frontend::{install, proxy};
-use crate::hosts::answering;
 use crate::hosts::kubelet;
 use crate::node::prepare;
 use crate::snapshot::schedule::{

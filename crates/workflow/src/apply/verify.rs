@@ -20,9 +20,9 @@ use tokio::time::{Instant, sleep};
 
 use super::survey;
 use crate::Cluster;
+use crate::answering;
 use crate::collect::control_plane::pinned_workloads;
 use crate::collect::{Purpose, Sources, collect};
-use crate::hosts::answering;
 use crate::hosts::survey::Survey;
 use crate::run::Run;
 

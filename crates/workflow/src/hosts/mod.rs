@@ -1,7 +1,6 @@
 //! The hosts of a cluster file: how they are reached, whether they are the right ones, and how their
 //! files are read. Every other folder builds on this one.
 
-pub(crate) mod answering;
 pub mod applied;
 pub mod ca_location;
 pub(crate) mod cluster;

@@ -19,9 +19,9 @@ use etcdha_planner::commands::restore::old_master::described_by;
 use etcdha_planner::commands::restore::rebuild::{RebuildRequest, ensure_endpoint_resolves};
 use etcdha_steps::{InitFiles, KubeadmInit, KubeadmJoin, Plan, Transient};
 
+use crate::answering;
 use crate::apply::create::observe::{Bare, expected_facts, observe_nodes};
 use crate::apply::{ApplyRequest, check_hosts, endpoint, newcomers, phase};
-use crate::hosts::answering;
 use crate::{Cluster, ObserveError};
 
 /// Observes the nodes, and prepares kubeadm's configuration for the first master, if that is bare.

@@ -17,9 +17,9 @@ use etcdha_steps::ApiClient;
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
+use crate::answering;
 use crate::apiserver::api::Api;
 use crate::apply::ApplyRequest;
-use crate::hosts::answering;
 use crate::{Cluster, ObserveError, Refusal};
 
 const INTERVAL: Duration = Duration::from_millis(500);

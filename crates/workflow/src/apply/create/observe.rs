@@ -23,9 +23,9 @@ use etcdha_steps::{FirstMember, KubeadmInit, Plan};
 use serde_json::Value;
 
 use super::{etcd, joint_start};
+use crate::answering;
 use crate::apply::observe::{etcd_hosts, observe_node};
 use crate::apply::{ApplyRequest, absent, check_hosts, shared_files};
-use crate::hosts::answering;
 use crate::{Cluster, ObserveError};
 
 /// Hosts without a cluster.

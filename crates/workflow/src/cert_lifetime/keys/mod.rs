@@ -26,8 +26,8 @@ use super::{
     with_kubeconfig,
 };
 use crate::ObserveError;
+use crate::answering;
 use crate::certs::retired;
-use crate::hosts::answering;
 use crate::maintenance::{self, RollingRequest};
 use crate::run::phases::{Phase, Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
