@@ -83,8 +83,8 @@ pub struct Policy {
     /// The operator has accepted `--force-new-cluster` with `--ignore-lint`.
     pub accepts_force_flag: bool,
     pub api_pause: ApiPause,
-    /// Kubernetes is being upgraded. Its apiservers then leave their Service and stop, which is slower
-    /// than a relay, but lets no request of a pod fail.
+    /// Kubernetes is being upgraded. Its apiservers then leave their Service and stop. A relay would
+    /// be faster, but can cut off a pod's request.
     pub is_upgrade: bool,
 }
 

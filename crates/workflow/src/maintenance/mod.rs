@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::stat;
 use etcdha_inventory::{Inventory, Part};
+use etcdha_model::RefusalId;
 use etcdha_model::etcd::ClusterError;
 use etcdha_planner::commands::release::{is_repair, is_repair_due};
 use etcdha_planner::commands::{self, enable_tls};
@@ -193,14 +194,14 @@ async fn collect_settled(
         let is_settled = match (&found, &options.interrupted) {
             (_, None) => true,
             (Err(_), Some(_)) => false,
-            (Ok(inventory), Some(receipt)) => {
-                let cluster = RollingCluster::of(inventory, options)?;
-                receipt
-                    .plan
-                    .steps
-                    .iter()
-                    .all(|step| cluster.serves(&step.action))
-            }
+            (Ok(inventory), Some(receipt)) => match RollingCluster::of(inventory, options) {
+                // No turn is possible until that member has left, which `apply` may be about to do.
+                Err(refusal) if refusal.id == RefusalId::UnknownMember => true,
+                cluster => {
+                    let (cluster, mut steps) = (cluster?, receipt.plan.steps.iter());
+                    steps.all(|step| cluster.serves(&step.action))
+                }
+            },
         };
         if is_settled || is_time_up {
             return Ok(found?);

@@ -204,3 +204,23 @@ fn an_upgrade_that_was_begun_by_hand_is_finished() {
     assert_eq!(masters.apiserver_pid("m1"), m1);
     assert_upgraded(masters, nodes);
 }
+
+#[test]
+fn a_master_that_dies_halfway_is_removed_and_the_upgrade_finished() {
+    let masters = &old_cluster(&NODES[..3], Installer::Apt);
+    declare_new(masters);
+    let mut run = masters.start(&words("apply --yes --output=wide"));
+    run.wait_for(false, &["wait until the new kube-scheduler", "m1"]);
+    run.kill();
+    masters.host("m3").power_off().unwrap();
+    let not_ready = "wait --for=condition=Ready=Unknown --timeout=200s node/m3";
+    kubectl(masters, not_ready);
+
+    edit(masters, "etcdha.yaml", "ssh: m3", "ssh: m3, state: absent");
+    assert_has(&etcdha(masters, 3, "apply --yes"), "upgrade-unsupported");
+    // Both runs exit with 5, because two masters outlive no failure.
+    etcdha(masters, 5, "apply --yes --no-restart");
+    etcdha(masters, 5, "apply --yes --allow-quorum-risk");
+    let [_, new] = releases();
+    assert_eq!(kubelet_releases(masters), format!("{new} {new}"));
+}

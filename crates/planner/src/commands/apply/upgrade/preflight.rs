@@ -37,10 +37,8 @@ pub(super) fn ensure_supported(
         return refuse(&why, "take this step with kubeadm upgrade".to_owned());
     }
     if changes_nodes {
-        let fix = format!(
-            "apply the file with {from} first, or upgrade first and change the nodes afterwards"
-        );
-        return refuse("no node can join or leave during an upgrade", fix);
+        let fix = "let absent nodes leave first, with --no-restart; add new ones after the upgrade";
+        return refuse("no node can join or leave during an upgrade", fix.into());
     }
     let listed = facts.nodes.iter().flat_map(|node| &node.listed);
     let is_too_old = |node: &&ListedNode| {
