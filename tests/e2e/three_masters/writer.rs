@@ -52,10 +52,12 @@ pub(super) struct Writes {
 
 impl Writes {
     /// A leader of etcd that hands over drops the proposals that reach it, which no client can prevent.
-    /// No other write may have failed.
+    /// No other write may have failed, and no more than the writer sends in half a second.
     pub(super) fn assert_served(&self) {
-        let is_dropped = |it: &String| it.contains("etcdserver") || it.contains("proposal dropped");
+        let signs = ["proposal dropped", "request timed out", "leader changed"];
+        let is_dropped = |failure: &String| signs.iter().any(|sign| failure.contains(sign));
         assert!(self.failed.iter().all(is_dropped), "{self:?}");
+        assert!(self.failed.len() <= 12, "{self:?}");
         assert!(self.per_second >= 20.0, "{self:?}");
     }
 }
