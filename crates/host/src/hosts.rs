@@ -6,9 +6,10 @@ use std::path::{Component, Path};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use crate::connections::Connections;
 use crate::host::Host;
 use crate::locked;
-use crate::observation::{ConnectionKey, Observation, SurveyRequest};
+use crate::observation::{Observation, SurveyRequest};
 use crate::path::HostPath;
 use crate::remote::{RemoteHost, Target};
 
@@ -24,7 +25,7 @@ pub trait Connector: Send + Sync {
 /// The ssh connections of one command. Each is made when it is first needed. Clones share them.
 /// The default has none and makes none.
 #[derive(Clone, Default)]
-pub struct Hosts(Arc<Shared>);
+pub struct Hosts(Arc<Shared>, Option<Arc<Connections>>);
 
 #[derive(Default)]
 struct Shared {
@@ -71,10 +72,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 impl Hosts {
     /// Hosts that `connector` logs in to.
     pub fn new(connector: Arc<dyn Connector>) -> Self {
-        Self(Arc::new(Shared {
-            connector: Some(connector),
-            ..Shared::default()
-        }))
+        Self(
+            Arc::new(Shared {
+                connector: Some(connector),
+                ..Shared::default()
+            }),
+            None,
+        )
     }
 
     /// Dials as a program on `host` would, so that a loopback address is that host's. `None` for a
@@ -84,16 +88,19 @@ impl Hosts {
             only_proxy: host.remote().cloned(),
             ..Shared::default()
         };
-        host.can_run().then(|| Self(Arc::new(shared)))
+        host.can_run().then(|| Self(Arc::new(shared), None))
     }
 
     /// Hosts of which only this one is reached. All servers are dialled through it.
     pub(crate) fn only(host: Arc<RemoteHost>) -> Self {
-        Self(Arc::new(Shared {
-            connector: Some(Arc::new(OnlyHost(Arc::clone(&host)))),
-            only_proxy: Some(host),
-            ..Shared::default()
-        }))
+        Self(
+            Arc::new(Shared {
+                connector: Some(Arc::new(OnlyHost(Arc::clone(&host)))),
+                only_proxy: Some(host),
+                ..Shared::default()
+            }),
+            None,
+        )
     }
 
     /// Begins an observation, or joins the one that is under way. The agents get `survey` with
@@ -122,21 +129,20 @@ impl Hosts {
         }
     }
 
-    /// True during an observation, when [`Self::keep_connection`] has an effect.
-    pub(crate) fn keeps_connections(&self) -> bool {
-        self.observation().is_some()
+    /// Returns a clone whose requests to servers share connections, also outside an observation.
+    pub fn with_own_connections(&self) -> Self {
+        Self(Arc::clone(&self.0), Some(Arc::default()))
     }
 
-    /// Keeps a connection to a server for [`Self::take_connection`], until the observation ends.
-    pub fn keep_connection<T: Send + 'static>(&self, key: ConnectionKey, connection: T) {
-        if let Some(observation) = self.observation() {
-            observation.keep_connection(key, connection);
-        }
+    /// Returns a clone that a connection can hold without keeping itself open.
+    pub(crate) fn without_own_connections(&self) -> Self {
+        Self(Arc::clone(&self.0), None)
     }
 
-    /// Returns a connection that was kept. The server may have closed it since.
-    pub fn take_connection<T: 'static>(&self, key: &ConnectionKey) -> Option<T> {
-        self.observation()?.take_connection(key)
+    /// Returns the connections that requests share: this clone's own, or those of the observation.
+    pub fn connections(&self) -> Option<Arc<Connections>> {
+        let observed = || Some(Arc::clone(&self.observation()?.connections));
+        self.1.clone().or_else(observed)
     }
 
     /// Records the value of `--timeout`.

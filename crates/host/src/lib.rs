@@ -5,6 +5,7 @@ pub mod access;
 mod batched_socket;
 pub mod bulk;
 pub mod client_key;
+mod connections;
 pub mod containerd;
 pub mod data_search;
 pub mod dial;
@@ -57,9 +58,10 @@ pub mod write_behind;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use connections::{ConnectionKey, Connections};
 pub use host::Host;
 pub use hosts::{Connector, Hosts};
-pub use observation::{ConnectionKey, Observation, SurveyRequest};
+pub use observation::{Observation, SurveyRequest};
 pub use parallel::{join, parallel_map};
 pub use path::HostPath;
 

@@ -1,8 +1,8 @@
 //! A period in which a command only looks at its cluster, so that nothing needs to be asked twice.
 
-use std::any::Any;
 use std::sync::{Arc, Mutex};
 
+use crate::connections::Connections;
 use crate::locked;
 use crate::remote::{Payload, RemoteHost};
 
@@ -17,30 +17,7 @@ pub type SurveyRequest = Box<dyn Fn(&str) -> Payload + Send + Sync>;
 pub struct Observation {
     survey: SurveyRequest,
     hosts: Mutex<Vec<Arc<RemoteHost>>>,
-    connections: Mutex<Vec<(ConnectionKey, Box<dyn Any + Send>)>>,
-}
-
-/// Describes all that a connection depends on: its server, the trusted CAs and the client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConnectionKey {
-    server: String,
-    ca: Vec<u8>,
-    certificate: Vec<u8>,
-    /// A connection ends with the runtime that has opened it.
-    runtime: tokio::runtime::Id,
-}
-
-impl ConnectionKey {
-    /// It has to be called within a runtime.
-    pub fn new(server: &impl ToString, tls: Option<&crate::http::request::HttpTls<'_>>) -> Self {
-        let identity = tls.and_then(|tls| tls.identity);
-        Self {
-            server: server.to_string(),
-            ca: tls.map(|tls| tls.ca.to_vec()).unwrap_or_default(),
-            certificate: identity.map(|(pem, _)| pem.to_vec()).unwrap_or_default(),
-            runtime: tokio::runtime::Handle::current().id(),
-        }
-    }
+    pub(crate) connections: Arc<Connections>,
 }
 
 impl Observation {
@@ -48,7 +25,7 @@ impl Observation {
         Self {
             survey,
             hosts: Mutex::default(),
-            connections: Mutex::default(),
+            connections: Arc::default(),
         }
     }
 
@@ -59,21 +36,11 @@ impl Observation {
     }
 
     pub(crate) fn forget(&self) {
-        locked(&self.connections).clear();
+        self.connections.clear();
         let hosts = locked(&self.hosts).clone();
         for host in hosts {
             host.forget_answers();
         }
-    }
-
-    pub(crate) fn keep_connection<T: Send + 'static>(&self, key: ConnectionKey, connection: T) {
-        locked(&self.connections).push((key, Box::new(connection)));
-    }
-
-    pub(crate) fn take_connection<T: 'static>(&self, key: &ConnectionKey) -> Option<T> {
-        let mut kept = locked(&self.connections);
-        let index = kept.iter().position(|(of, it)| of == key && it.is::<T>())?;
-        kept.swap_remove(index).1.downcast().ok().map(|it| *it)
     }
 }
 

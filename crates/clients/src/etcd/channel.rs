@@ -50,11 +50,14 @@ pub(super) async fn connect(
         return open_channel(endpoint, access, reading).await;
     }
     let key = ConnectionKey::new(endpoint, access.tls.as_ref().map(Into::into).as_ref());
-    let channel = match access.hosts.take_connection(&key) {
-        Some(channel) => channel,
-        None => open_channel(endpoint, access, reading).await?,
+    let Some(connections) = access.hosts.connections() else {
+        return open_channel(endpoint, access, reading).await;
     };
-    access.hosts.keep_connection(key, channel.clone());
+    if let Some(channel) = connections.get_or_open(key.clone(), || None) {
+        return Ok(channel);
+    }
+    let channel = open_channel(endpoint, access, reading).await?;
+    connections.get_or_open(key, || Some(channel.clone()));
     Ok(channel)
 }
 

@@ -22,7 +22,7 @@ pub struct Connection {
 }
 
 /// The body of a response. It can be read while its connection is open.
-pub struct Body(Incoming);
+pub struct Body(pub(super) Incoming);
 
 impl Connection {
     /// Starts HTTP on `stream`. `authority` goes into the `Host` header.

@@ -1,5 +1,5 @@
-//! HTTP/1.1. Every client sends through a [`Connection`]; they differ in how they connect, and in
-//! their timeouts.
+//! HTTP. Every client sends through a [`Connection`], unless its requests share one (`shared.rs`).
+//! They differ in how they connect, and in their timeouts.
 //!
 //! No ready-made client fits: connections may lead through ssh, and health checks must see when one
 //! is established and when it closes.
@@ -9,5 +9,6 @@ pub mod keep_alive;
 pub mod once;
 pub mod request;
 pub mod server;
+mod shared;
 
 pub use connection::{Body, Connection};

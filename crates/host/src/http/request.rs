@@ -1,4 +1,4 @@
-//! Single HTTP/1.1 requests, with or without TLS: for etcd's `/version`, `/health` and `/readyz`,
+//! Single HTTP requests, with or without TLS: for etcd's `/version`, `/health` and `/readyz`,
 //! the server's clock in the `Date` header, and a kube-apiserver's health and objects.
 
 use std::fmt;
@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcdha_model::{EtcdUrl, Scheme};
-use hyper::{Method, header};
+use hyper::body::Bytes;
+use hyper::http::request::Builder;
+use hyper::{Method, Response, header};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -16,7 +18,8 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use super::connection::{Connection, root_cause};
+use super::connection::{Body, Connection, root_cause};
+use super::shared::SharedConnection;
 use crate::client_key::{ClientIdentity, KeyFile};
 use crate::dial::{Reading, TlsClient, dial_with};
 use crate::tls_probe::insecure_config;
@@ -184,12 +187,31 @@ pub async fn send(
     tls: Option<&HttpTls<'_>>,
     time_limit: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    // A write must not be repeated after a kept connection has turned out to be closed.
-    let key = (request.method == Method::GET && hosts.keeps_connections())
-        .then(|| ConnectionKey::new(url, tls));
-    let tls = tls.ok_or_else(|| "no CA to verify it with".to_owned());
-    let tls = tls.and_then(|tls| TlsClient::new(tls, &[]));
-    send_with(hosts, url, request, tls, key, time_limit).await
+    let shared = tls.and_then(|tls| shared_connection(hosts, url, request, tls));
+    let client = || TlsClient::new(tls.ok_or("no CA to verify it with")?, &[]);
+    send_with(hosts, url, request, &client, shared, time_limit).await
+}
+
+/// Returns the connection that this request shares with others, if it can.
+fn shared_connection(
+    hosts: &Hosts,
+    url: &EtcdUrl,
+    request: &HttpRequest<'_>,
+    tls: &HttpTls<'_>,
+) -> Option<SharedConnection> {
+    // A kube-apiserver closes the connection of an anonymous client after one request.
+    if url.scheme == Scheme::Http || (tls.identity.is_none() && request.token.is_none()) {
+        return None;
+    }
+    let open = || {
+        let tls = TlsClient::new(tls, &[b"h2"]).ok()?;
+        let hosts = hosts.without_own_connections();
+        Some(SharedConnection::open(hosts, url.clone(), tls))
+    };
+    let connections = hosts.connections()?;
+    let shared = connections.get_or_open(ConnectionKey::new(url, Some(tls)), open)?;
+    // A write is sent only once, so it can't be used to find out whether the connection works.
+    (request.method == Method::GET || shared.is_working()).then_some(shared)
 }
 
 /// Sends a `GET` request without credentials, and accepts any certificate. This is for the health
@@ -222,42 +244,44 @@ pub async fn send_unverified(
     if let (Ok(config), Some(identity)) = (&mut tls, identity) {
         identity.add_to(config);
     }
-    send_with(hosts, url, request, tls.map(Into::into), None, time_limit).await
+    let client = || tls.clone().map(Into::into);
+    send_with(hosts, url, request, &client, None, time_limit).await
 }
 
-/// Sends a request. An error in `tls` counts only if the URL needs TLS. With a `key`, the
-/// connection is shared with the other requests of an observation.
+/// Sends a request. `tls` is only called if the URL needs it, and the request gets a connection of its
+/// own. That includes a read which has failed on the shared one: not every server speaks HTTP/2.
 async fn send_with(
     hosts: &Hosts,
     url: &EtcdUrl,
     request: &HttpRequest<'_>,
-    tls: Result<TlsClient, String>,
-    key: Option<ConnectionKey>,
+    tls: &(dyn Fn() -> Result<TlsClient, String> + Sync),
+    shared: Option<SharedConnection>,
     time_limit: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    let send_over = async |mut connection| {
-        let response = exchange(&mut connection, request, key.is_some()).await?;
-        if let Some(key) = key.clone() {
-            hosts.keep_connection(key, connection);
-        }
-        Ok(response)
-    };
+    let authority = format!("{}:{}", url.host, url.port);
     let sending = async {
-        let kept = key.as_ref().filter(|_| tls.is_ok());
-        if let Some(connection) = kept.and_then(|key| hosts.take_connection(key))
-            && let Ok(response) = send_over(connection).await
-        {
-            return Ok(response);
+        if let Some(shared) = &shared {
+            let head = head_of(request).uri(format!("https://{authority}{}", request.path));
+            let response = shared.send(head, body_of(request)).await;
+            match read_response(response, request.max_body).await {
+                Err(failure)
+                    if request.method == Method::GET && failure.kind != HttpErrorKind::TooLarge => {
+                }
+                result => return result,
+            }
         }
         let tls = match url.scheme {
             Scheme::Http => None,
-            Scheme::Https => Some(tls.map_err(Failure::other)?),
+            Scheme::Https => Some(tls().map_err(Failure::other)?),
         };
         let stream = dial_with(hosts, &url.host, url.port, tls.as_ref(), Reading::AtOnce).await;
         let stream = stream.map_err(|error| Failure::connecting(&error))?;
-        let connection = Connection::over(stream, format!("{}:{}", url.host, url.port)).await;
-        let response = send_over(connection.map_err(Failure::exchanging)?).await;
-        response.map_err(Failure::exchanging)
+        let connection = Connection::over(stream, authority.clone()).await;
+        let mut connection = connection.map_err(Failure::exchanging)?;
+        let head = head_of(request).uri(request.path);
+        let head = head.header(header::CONNECTION, "close");
+        let response = connection.send(head, body_of(request)).await;
+        read_response(response, request.max_body).await
     };
     let response = timeout(time_limit, sending).await.unwrap_or_else(|_| {
         Err(Failure {
@@ -299,17 +323,8 @@ pub fn config(tls: &HttpTls<'_>) -> Result<ClientConfig, String> {
     Ok(builder.with_client_cert_resolver(Arc::new(resolver)))
 }
 
-async fn exchange(
-    connection: &mut Connection,
-    request: &HttpRequest<'_>,
-    stays_open: bool,
-) -> Result<HttpResponse, String> {
-    let mut head = hyper::Request::builder()
-        .method(request.method.clone())
-        .uri(request.path);
-    if !stays_open {
-        head = head.header(header::CONNECTION, "close");
-    }
+fn head_of(request: &HttpRequest<'_>) -> Builder {
+    let mut head = hyper::Request::builder().method(request.method.clone());
     if let Some(token) = request.token {
         let bearer = Zeroizing::new(format!("Bearer {}", token.as_str()));
         head = head.header(header::AUTHORIZATION, bearer.as_str());
@@ -328,8 +343,19 @@ async fn exchange(
     } else if request.json.is_some() {
         head = head.header(header::CONTENT_TYPE, "application/json");
     }
-    let body = request.json.clone().unwrap_or_default();
-    let (head, body) = connection.send(head, body.into()).await?.into_parts();
+    head
+}
+
+fn body_of(request: &HttpRequest<'_>) -> Bytes {
+    request.json.clone().unwrap_or_default().into()
+}
+
+async fn read_response(
+    response: Result<Response<Body>, String>,
+    max_body: usize,
+) -> Result<HttpResponse, Failure> {
+    let (head, body) = response.map_err(Failure::exchanging)?.into_parts();
+    let body = body.read(max_body).await.map_err(Failure::exchanging)?;
     let date = head.headers.get(header::DATE);
     let retry_after = head.headers.get(header::RETRY_AFTER);
     let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
@@ -337,7 +363,7 @@ async fn exchange(
         status: head.status.as_u16(),
         retry_after: retry_after.map(Duration::from_secs),
         date: date.and_then(|value| parse_date(value.to_str().ok()?)),
-        body: String::from_utf8_lossy(&body.read(request.max_body).await?).into_owned(),
+        body: String::from_utf8_lossy(&body).into_owned(),
     })
 }
 
