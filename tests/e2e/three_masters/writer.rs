@@ -117,8 +117,8 @@ impl<'a> Writer<'a> {
         Self::once_it_writes(masters, worker.path("/out"))
     }
 
-    /// Starts a second client with the pod's account. It runs in no pod, and uses the front end of w2.
-    pub(super) fn outside(&self) -> Self {
+    /// Starts a second client with the pod's account. It runs on w2, but in no pod.
+    pub(super) fn outside(&self, server: &str) -> Self {
         let (masters, host) = (self.masters, self.masters.host("w2"));
         let token = kubectl(masters, "-n writer create token default --duration 3h");
         shell(
@@ -126,7 +126,7 @@ impl<'a> Writer<'a> {
             "mkdir -p /out/account; cp /etc/kubernetes/pki/ca.crt /out/account",
         );
         host.write("/out/account/token", &token).unwrap();
-        let script = format!("OUT=/out ACCOUNT=account SERVER={}{SCRIPT}", endpoint(host));
+        let script = format!("OUT=/out ACCOUNT=account SERVER={server}{SCRIPT}");
         host.write("/out/script", &script).unwrap();
         shell(host, "systemd-run sh /out/script");
         Self::once_it_writes(masters, host.path("/out"))

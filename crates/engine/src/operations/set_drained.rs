@@ -1,7 +1,12 @@
 //! Runs the step [`SetDrained`].
 
+use std::path::Path;
+use std::time::Duration;
+
 use etcdha_host::node::Node;
-use etcdha_host::{files, stat};
+use etcdha_host::{files, stat, systemd};
+use etcdha_manifest::frontend::{proxy_config_path, proxy_unit_name, with_drained};
+use etcdha_manifest::proxy_pod::ProxyProgram;
 use etcdha_model::Drains;
 use etcdha_steps::{Outcome, SetDrained, verb};
 
@@ -9,6 +14,7 @@ use super::{Operation, tool};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::error::StepError;
+use crate::poll::Poll;
 
 impl Operation for SetDrained {
     async fn run(
@@ -19,7 +25,7 @@ impl Operation for SetDrained {
     ) -> Result<Outcome, StepError> {
         let node = context.node(on)?;
         if !self.is_drained {
-            return undrain(self, node);
+            return undrain(self, node).await;
         }
         let list = node.read(&self.list)?.unwrap_or_default();
         let list = Drains::parse(&String::from_utf8_lossy(&list));
@@ -33,26 +39,59 @@ impl Operation for SetDrained {
             b"",
             0o644,
         )?;
-        call(self, node, true)?;
+        call(self, node, true).await?;
         Ok(Outcome::Plain)
     }
 
     async fn undo(&self, context: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
-        undrain(self, context.node(on)?).map(drop)
+        undrain(self, context.node(on)?).await.map(drop)
     }
 }
 
-fn undrain(step: &SetDrained, node: &Node) -> Result<Outcome, StepError> {
+async fn undrain(step: &SetDrained, node: &Node) -> Result<Outcome, StepError> {
     let mark = node.path(SetDrained::MARKS).join(step.server.to_string());
     if !stat::exists(&mark)? {
         return Ok(Outcome::Unchanged);
     }
-    call(step, node, false)?;
+    call(step, node, false).await?;
     files::remove(mark)?;
     Ok(Outcome::Plain)
 }
 
-fn call(step: &SetDrained, node: &Node, is_drained: bool) -> Result<(), StepError> {
+async fn call(step: &SetDrained, node: &Node, is_drained: bool) -> Result<(), StepError> {
+    for program in [ProxyProgram::Haproxy, ProxyProgram::Nginx] {
+        let path = proxy_config_path(program);
+        let config = node.read(&path)?.unwrap_or_default();
+        let config = String::from_utf8_lossy(&config);
+        if let Some(config) = with_drained(program, &config, step.server, is_drained) {
+            files::write_atomic(node.path(path), config.as_bytes(), 0o600)?;
+            reload(node, &proxy_unit_name(program)).await?;
+        }
+    }
     let config = format!("--config={}", step.config.display());
     tool::frontend(node, &[verb(is_drained), &step.server.to_string(), &config])
+}
+
+/// Reloads a proxy that runs, and waits for the worker process that has the new configuration.
+async fn reload(node: &Node, unit: &str) -> Result<(), StepError> {
+    if !systemd::is_active(&node.host, unit)? {
+        return Ok(());
+    }
+    let main = systemd::property(&node.host, unit, "MainPID")?.concat();
+    let workers = || -> Result<Vec<String>, StepError> {
+        let list = node.read(Path::new(&format!("/proc/{main}/task/{main}/children")))?;
+        let list = String::from_utf8_lossy(&list.unwrap_or_default()).into_owned();
+        Ok(list.split_whitespace().map(str::to_owned).collect())
+    };
+    let before = workers()?;
+    systemd::systemctl(&node.host, &["reload", unit])?;
+    let has_reloaded = async || {
+        // Not every kernel lists the children of a process.
+        let is_done = before.is_empty() || workers()?.iter().any(|it| !before.contains(it));
+        Ok(is_done.ok_or_else(|| "it has started no new worker".to_owned()))
+    };
+    // The old workers take connections until shortly after that.
+    let poll = Poll::for_seconds(20, Duration::from_millis(100)).steady(3);
+    poll.until(&format!("the reload of {unit}"), has_reloaded)
+        .await
 }

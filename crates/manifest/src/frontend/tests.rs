@@ -158,3 +158,40 @@ fn invalid_setups_are_refused() {
         .join("\n")
     );
 }
+
+#[test]
+fn draining_a_server_changes_its_line_and_can_be_taken_back() {
+    use crate::proxy_pod::ProxyProgram::{Haproxy, Nginx};
+    let spec = cluster(3, BOTH);
+    let setup = ProxySetup::of(&spec, &spec.members[0]).unwrap();
+    let server = "10.0.0.12:6443".parse().unwrap();
+    for (program, config, line) in [
+        (
+            Haproxy,
+            render_haproxy(&setup, Runner::Service),
+            "server m2 10.0.0.12:6443 weight 0",
+        ),
+        (
+            Nginx,
+            render_nginx(&setup),
+            "server 10.0.0.12:6443 down max_fails=1 fail_timeout=5s; # m2",
+        ),
+    ] {
+        let drained = with_drained(program, &config, server, true).unwrap();
+        let changed = drained
+            .lines()
+            .filter(|it| !config.lines().any(|old| old == *it));
+        assert_eq!(Vec::from_iter(changed.map(str::trim)), [line]);
+        assert_eq!(
+            with_drained(program, &drained, server, true).unwrap(),
+            drained
+        );
+        assert_eq!(
+            with_drained(program, &drained, server, false).unwrap(),
+            config
+        );
+        let other = "10.0.0.1:6443".parse().unwrap();
+        assert_eq!(with_drained(program, &config, other, true), None);
+        assert_eq!(with_drained(program, &config[1..], server, true), None);
+    }
+}

@@ -1,10 +1,27 @@
 //! Renders the units with which `apply` runs the distribution's haproxy, nginx and keepalived.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::MARK;
 use crate::proxy_pod::ProxyProgram;
+
+pub fn proxy_unit_name(program: ProxyProgram) -> String {
+    format!("etcdha-{}.service", program.as_str())
+}
+
+pub fn proxy_config_name(program: ProxyProgram) -> &'static str {
+    match program {
+        ProxyProgram::Haproxy => "haproxy.cfg",
+        ProxyProgram::Keepalived => "keepalived.conf",
+        ProxyProgram::Nginx => "nginx.conf",
+    }
+}
+
+/// Returns the configuration that the program's unit names.
+pub fn proxy_config_path(program: ProxyProgram) -> PathBuf {
+    Path::new("/etc/etcdha/proxy").join(proxy_config_name(program))
+}
 
 /// Renders the unit of a program with its configuration in `file`, whose path needs no quoting.
 /// `lvs` is the address that keepalived balances itself.

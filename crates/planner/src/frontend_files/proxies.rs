@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use crate::member_files::MANIFEST_MODE;
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend::{
-    LvsSetup, MARK, ProxySetup, Runner, SetupError, VrrpSetup, render_haproxy, render_keepalived,
-    render_keepalived_director, render_keepalived_lvs, render_nginx,
+    LvsSetup, MARK, ProxySetup, Runner, SetupError, VrrpSetup, proxy_config_name, render_haproxy,
+    render_keepalived, render_keepalived_director, render_keepalived_lvs, render_nginx,
 };
 use etcdha_manifest::proxy_pod::{ProxyPod, ProxyProgram, render_proxy_pod};
 use etcdha_model::{ClusterSpec, MemberSpec, OutsideProxy};
@@ -62,11 +62,7 @@ impl ProxyKind {
     }
 
     pub fn file_name(self) -> &'static str {
-        match self {
-            Self::Haproxy => "haproxy.cfg",
-            Self::Keepalived | Self::KeepalivedLvs => "keepalived.conf",
-            Self::Nginx => "nginx.conf",
-        }
+        proxy_config_name(self.program())
     }
 
     /// The command to run on the node once the files are there.

@@ -1,4 +1,5 @@
-//! Takes an apiserver out of a node's front end for a restart, or puts it back.
+//! Takes an apiserver out of a node's front end for a restart, or puts it back. That includes the
+//! haproxy or nginx that `apply` has installed there.
 
 use std::fmt;
 use std::net::SocketAddr;

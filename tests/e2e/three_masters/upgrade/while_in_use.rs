@@ -1,6 +1,6 @@
 //! The whole promise: a cluster with a history is upgraded while clients write, and is whole afterwards.
 
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -34,14 +34,21 @@ const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\n\
 const SCHEDULER: &str = "/etc/kubernetes/manifests/kube-scheduler.yaml";
 const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 
+/// The address of the proxies, for clients outside the cluster.
+fn outside_address(masters: &Masters) -> Ipv4Addr {
+    Ipv4Addr::from_bits(masters.host("m1").address().to_bits() + 100)
+}
+
 fn cluster_with_history() -> Masters {
     let masters = bare(&NODES);
     install_with(&masters, &NODES, Installer::Apt);
     masters.operator().write("audit.yaml", POLICY).unwrap();
     let key = json(&etcdha(&masters, 0, "snapshot keygen backup.key -o json"));
     let settings = format!(
-        "{SETTINGS}backup: {{location: /var/backups/etcd, continuous: true, recipients: [{}]}}\n",
-        key["recipient"]
+        "{SETTINGS}backup: {{location: /var/backups/etcd, continuous: true, recipients: [{}]}}\n\
+         frontend: {{proxy: {{program: haproxy, address: {}, interface: eth0}}}}\n",
+        key["recipient"],
+        outside_address(&masters)
     );
     declare_old(&masters, &NODES, &settings);
     etcdha(&masters, 0, "apply --yes");
@@ -77,7 +84,7 @@ fn outages_during(masters: &Masters, work: impl FnOnce() + Send) -> usize {
 fn clients_keep_writing_and_afterwards_masters_are_replaced_and_rebuilt() {
     let masters = &cluster_with_history();
     let pod = Writer::in_pod(masters, "https://10.96.0.1");
-    let outside = pod.outside();
+    let outside = pod.outside(&format!("https://{}:8443", outside_address(masters)));
     let web = || kubectl(masters, "get pods -l app=web -o name");
     let web_before = web();
     declare_new(masters);

@@ -5,7 +5,9 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_inventory::node_setup::{ProxyHost, Services};
-use etcdha_manifest::frontend::{SetupError, is_ours, render_proxy_unit};
+use etcdha_manifest::frontend::{
+    SetupError, is_ours, proxy_config_path, proxy_unit_name, render_proxy_unit,
+};
 use etcdha_manifest::proxy_pod::ProxyProgram;
 use etcdha_model::{
     ClusterSpec, MemberSpec, NodeName, OutsideProxy, Refusal, RefusalId, Role, Sha256, hex,
@@ -17,8 +19,6 @@ use etcdha_steps::{
 
 use crate::frontend_files::{ProxyKind, ProxyRequest, proxy_configuration};
 use crate::guards::known::not_collected;
-
-const DIRECTORY: &str = "/etc/etcdha/proxy";
 
 /// Longest wait for the hosts to agree on who has the address, in seconds.
 const OWNER_TIMEOUT: u64 = 60;
@@ -60,7 +60,7 @@ pub(crate) fn reload_haproxy(digest: &str) -> Action {
 }
 
 pub fn unit_name(kind: ProxyKind) -> String {
-    format!("etcdha-{}.service", kind.program().as_str())
+    proxy_unit_name(kind.program())
 }
 
 pub fn unit_path(kind: ProxyKind) -> PathBuf {
@@ -68,7 +68,7 @@ pub fn unit_path(kind: ProxyKind) -> PathBuf {
 }
 
 fn config_path(kind: ProxyKind) -> PathBuf {
-    Path::new(DIRECTORY).join(kind.file_name())
+    proxy_config_path(kind.program())
 }
 
 pub fn record_path(kind: ProxyKind) -> PathBuf {
