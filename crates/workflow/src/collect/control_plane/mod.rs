@@ -136,16 +136,21 @@ fn observe(
         let probing = probes(spec, access, &objects, &probed, &nodes, on_trial);
         Some(collector.wait(with_usual_reads(Box::pin(probing))))
     };
-    // Both make calls that block, so they can't share a thread.
+    // All make calls that block, so they can't share a thread.
     thread::scope(|scope| {
         let probed = scope.spawn(probe);
+        let served = scope.spawn(|| {
+            let certificates = served_certificates(spec, &masters, timeout);
+            let returned = returned::returned_masters(spec, &objects.nodes, members, timeout);
+            collector.wait(async { tokio::join!(certificates, returned) })
+        });
         if has_several {
             collector.wait(add_nodes(&nodes, timeout, &mut facts));
             facts.only_holder = only_holder(spec, &nodes, &facts);
         }
-        let adding = add_certificates(spec, masters, timeout, collector.now, &mut facts);
-        let returned = returned::returned_masters(spec, &objects.nodes, members, timeout);
-        facts.returned_masters = collector.wait(async { tokio::join!(adding, returned).1 });
+        let (certificates, returned) = join(served);
+        facts.returned_masters = returned;
+        add_certificates(spec, certificates, collector.now, &mut facts);
         if let Some((behaviour, trials)) = join(probed) {
             (facts.behaviour, facts.trials) = (Some(behaviour), trials);
         }
@@ -153,31 +158,38 @@ fn observe(
     Some(facts)
 }
 
-async fn add_certificates(
+async fn served_certificates(
     spec: &Cluster,
-    masters: Vec<(&MemberSpec, &ApiserverRow)>,
+    masters: &[(&MemberSpec, &ApiserverRow)],
     timeout: Duration,
+) -> Vec<Option<CertificateFacts>> {
+    let certificates = masters.iter().map(async |(member, row)| {
+        // A host that is down has cost one timeout already.
+        if row.ready.is_err() && spec.host(member).login_error().is_some() {
+            return None;
+        }
+        serving_certificate(spec, member, spec.apiserver.port, timeout).await
+    });
+    join_all(certificates).await
+}
+
+fn add_certificates(
+    spec: &Cluster,
+    certificates: Vec<Option<CertificateFacts>>,
     now: Timestamp,
     facts: &mut ControlPlaneFacts,
 ) {
     let declared = spec.control_plane_endpoint();
     let endpoints = facts.endpoints().chain(&declared);
     let used: BTreeSet<_> = endpoints.map(|endpoint| endpoint.host.clone()).collect();
-    let certificates = masters.into_iter().map(async |(member, row)| {
-        // A host that is down has cost one timeout already.
-        if row.ready.is_err() && spec.host(member).login_error().is_some() {
-            return None;
-        }
-        let certificate = serving_certificate(spec, member, spec.apiserver.port, timeout).await?;
-        let lacking = used.iter().filter(|host| !covers(&certificate, host));
-        Some(ServingCertificate {
-            days_left: certificate.days_left(now),
-            lacks: lacking.cloned().collect(),
-        })
-    });
-    let certificates = join_all(certificates).await;
     for (master, certificate) in facts.masters.iter_mut().zip(certificates) {
-        master.certificate = certificate;
+        master.certificate = certificate.map(|certificate| {
+            let lacking = used.iter().filter(|host| !covers(&certificate, host));
+            ServingCertificate {
+                days_left: certificate.days_left(now),
+                lacks: lacking.cloned().collect(),
+            }
+        });
     }
 }
 
