@@ -14,7 +14,7 @@ use crate::guide::words;
 use crate::kubernetes::masters::{Masters, READY};
 use crate::kubernetes::packages::bundle;
 use crate::takeover::fixture::{assert_has, etcdha, shell};
-use crate::three_masters::bare::{bare, edit};
+use crate::three_masters::bare::{bare, edit, reinstall_all};
 use crate::three_masters::rotation::kubectl;
 
 const NODES: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
@@ -223,4 +223,9 @@ fn a_master_that_dies_halfway_is_removed_and_the_upgrade_finished() {
     etcdha(masters, 5, "apply --yes --allow-quorum-risk");
     let [_, new] = releases();
     assert_eq!(kubelet_releases(masters), format!("{new} {new}"));
+
+    reinstall_all(masters, &["m3"]);
+    edit(masters, "etcdha.yaml", "ssh: m3, state: absent", "ssh: m3");
+    etcdha(masters, 0, "apply --yes --bring-back m3");
+    assert_upgraded(masters, &NODES[..3]);
 }
