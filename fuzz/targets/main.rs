@@ -61,6 +61,7 @@ targets! {
     snap_file
     snapshot
     snapshot_record
+    stored_object
     unit_file
     wal_identity
     wal_segment

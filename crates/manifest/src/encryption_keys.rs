@@ -88,20 +88,9 @@ pub fn with_keys_of(
     earlier: &str,
     wanted: &[String],
 ) -> Result<String, EncryptionConfigError> {
-    let mut added = Vec::new();
-    edit_providers(earlier, |providers| {
-        for (provider, kind) in providers
-            .iter()
-            .flat_map(|it| PROVIDERS_WITH_KEYS.map(|kind| (it, kind)))
-        {
-            for key in provider[kind]["keys"].as_array().into_iter().flatten() {
-                let name = key["name"].as_str().unwrap_or_default();
-                if wanted.contains(&key_name(kind, "v1", name)) {
-                    added.push(json!({kind: {"keys": [key]}}));
-                }
-            }
-        }
-    })?;
+    let keys = listed_keys(earlier)?.into_iter();
+    let keys = keys.filter(|(name, ..)| wanted.contains(name));
+    let added = Vec::from_iter(keys.map(|(_, kind, key)| json!({kind: {"keys": [key]}})));
     edit_providers(text, |providers| {
         for provider in &added {
             if !providers.contains(provider) {
@@ -109,6 +98,30 @@ pub fn with_keys_of(
             }
         }
     })
+}
+
+/// Returns each key's name as encrypted values have it, and its secret in base64. Another document has none.
+pub fn keys_in(text: &str) -> Vec<(String, String)> {
+    let keys = listed_keys(text).unwrap_or_default().into_iter();
+    keys.filter_map(|(name, _, key)| Some((name, key["secret"].as_str()?.to_owned())))
+        .collect()
+}
+
+/// Returns each key's name as encrypted values have it, its provider, and its entry.
+fn listed_keys(text: &str) -> Result<Vec<(String, &'static str, Value)>, EncryptionConfigError> {
+    let mut listed = Vec::new();
+    edit_providers(text, |providers| {
+        for (provider, kind) in providers
+            .iter()
+            .flat_map(|it| PROVIDERS_WITH_KEYS.map(|kind| (it, kind)))
+        {
+            for key in provider[kind]["keys"].as_array().into_iter().flatten() {
+                let name = key["name"].as_str().unwrap_or_default();
+                listed.push((key_name(kind, "v1", name), kind, key.clone()));
+            }
+        }
+    })?;
+    Ok(listed)
 }
 
 fn edit_providers(

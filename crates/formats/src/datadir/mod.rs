@@ -7,7 +7,7 @@ pub mod bolt;
 mod bootstrap;
 mod crc;
 mod go_json;
-mod protobuf;
+pub(crate) mod protobuf;
 pub mod schema;
 mod snap;
 mod v2_keys;

@@ -136,7 +136,7 @@ fn directory_of(key: &[u8]) -> String {
     parts[..wanted.min(parts.len() - 1)].join("/")
 }
 
-fn encryption_key_of(value: &[u8]) -> Option<String> {
+pub(super) fn encryption_key_of(value: &[u8]) -> Option<String> {
     let rest = value.strip_prefix(ENCRYPTED)?;
     let rest = &rest[..rest.len().min(MAX_TEXT)];
     let mut colons = (0..rest.len()).filter(|index| rest[*index] == b':');

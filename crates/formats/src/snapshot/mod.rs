@@ -36,6 +36,7 @@ mod stored_objects;
 mod survival;
 #[cfg(test)]
 mod tests;
+pub mod undelete;
 pub mod verify;
 
 pub use clock_skew::is_in_future;

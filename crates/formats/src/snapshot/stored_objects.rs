@@ -10,10 +10,10 @@ use serde_json::{Map, Value};
 use super::kubernetes_object::PROTOBUF_PREFIX;
 
 /// The number, the name in JSON, and the type of each field. A field without a name is inlined.
-type Fields = &'static [(u32, &'static str, Type)];
+pub(super) type Fields = &'static [(u32, &'static str, Type)];
 
 #[derive(Clone, Copy)]
-enum Type {
+pub(super) enum Type {
     /// A string, a number and a boolean are stored even if they were not set, so zero means unset.
     Text,
     Number,
@@ -33,7 +33,7 @@ use Type::{
     Boolean, Dictionary, List, Message, Number, OneOf, OptionalBoolean, OptionalNumber, Text,
 };
 
-const TEXTS: Type = Dictionary(&[(1, "key", Text), (2, "value", Text)]);
+pub(super) const TEXTS: Type = Dictionary(&[(1, "key", Text), (2, "value", Text)]);
 const QUANTITIES: Type = Dictionary(&[(1, "key", Text), (2, "value", OneOf(&[(1, "text", Text)]))]);
 const PORT: Type = OneOf(&[(2, "number", Number), (3, "name", Text)]);
 
@@ -162,7 +162,7 @@ const POD: Fields = &[
 ];
 
 /// etcd's default limit for a request is 1.5 MiB. The JSON form of a larger value could take gigabytes.
-const MAX_VALUE_BYTES: usize = 2 << 20;
+pub(super) const MAX_VALUE_BYTES: usize = 2 << 20;
 
 /// Returns `None` for a value that is encrypted or damaged.
 pub(super) fn pod(value: &[u8]) -> Option<Value> {
@@ -180,7 +180,7 @@ fn object(value: &[u8], envelope: Fields) -> Option<Value> {
     (bytes.len() <= MAX_VALUE_BYTES).then(|| message(bytes, envelope).map(Value::Object))?
 }
 
-fn message(mut bytes: &[u8], fields: Fields) -> Option<Map<String, Value>> {
+pub(super) fn message(mut bytes: &[u8], fields: Fields) -> Option<Map<String, Value>> {
     let mut object = Map::new();
     while !bytes.is_empty() {
         let (number, wire_type) = decode_key(&mut bytes).ok()?;

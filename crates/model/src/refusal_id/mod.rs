@@ -198,6 +198,7 @@ refusal_ids! {
     RevisionOverflow "revision-overflow",
     ScheduleFileMissing "schedule-file-missing",
     ScheduleInvalid "schedule-invalid",
+    SelectionUnsupported "selection-unsupported",
     SettingOverruled "setting-overruled",
     SharedFileDiffers "shared-file-differs",
     SharedFileMissing "shared-file-missing",

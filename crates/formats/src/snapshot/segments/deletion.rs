@@ -26,12 +26,12 @@ use crate::snapshot::meta_bucket::find_bucket;
 use crate::snapshot::status::{change_of, revision_of};
 use crate::snapshot::{SnapshotError, current_revision};
 
-/// The keys that an operator has lost: those with a prefix, or a namespace of Kubernetes.
+/// The keys that an operator has lost: those with a prefix, or an object of Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySelector {
     prefix: String,
-    /// How the key of the namespace ends, if the text names one.
-    namespace: Option<String>,
+    /// How the key of the object may end, if the text names one.
+    endings: Vec<String>,
 }
 
 impl str::FromStr for KeySelector {
@@ -45,7 +45,7 @@ impl str::FromStr for KeySelector {
         }
         Ok(Self {
             prefix: text.to_owned(),
-            namespace: name.map(|name| format!("/namespaces/{name}")),
+            endings: Vec::from_iter(name.map(|name| format!("/namespaces/{name}"))),
         })
     }
 }
@@ -57,8 +57,12 @@ impl fmt::Display for KeySelector {
 }
 
 impl KeySelector {
+    pub(in crate::snapshot) fn new(prefix: String, endings: Vec<String>) -> Self {
+        Self { prefix, endings }
+    }
+
     fn matches(&self, key: &[u8]) -> bool {
-        let mut ends = self.namespace.iter();
+        let mut ends = self.endings.iter();
         key.starts_with(self.prefix.as_bytes()) || ends.any(|end| key.ends_with(end.as_bytes()))
     }
 

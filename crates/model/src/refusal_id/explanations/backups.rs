@@ -114,10 +114,15 @@ The first three below end with exit code 5, as with `snapshot verify`.",
             why "Writes would be missing without your knowledge"
             fix "Use one of the nearest moments, which the message names";
         DeletionNotFound
-            found "No backup has a key that `--before-delete` names"
+            found "Neither a backup nor etcd's history has what `--before-delete` or `--only` names"
             why "No moment would bring those keys back"
             fix "Name a prefix as etcd stores it, such as `/registry/secrets/shop/`, or \
                  `namespace/NAME`";
+        SelectionUnsupported
+            found "`--only` names too many keys, or objects of a Kubernetes whose masters the cluster \
+                   file lacks"
+            why "The plan is kept in memory. An object that is written past the API can break it"
+            fix "Name a longer prefix, or use the cluster file that has the masters";
         ClusterStartedEmpty
             found "The newest backups are from after the cluster [lost its \
                    data](backups.md#histories)"
