@@ -11,6 +11,7 @@ mod bootstrap_token;
 mod cluster_info;
 mod component;
 mod config_map;
+mod discovery;
 mod dns;
 mod error;
 mod health;
@@ -35,6 +36,7 @@ mod saved_labels;
 mod scheduling;
 mod tokens;
 mod upgrade;
+mod whole_objects;
 
 pub use access::{ApiAccess, Credentials};
 pub use admission::{admits, webhooks_for};
@@ -43,6 +45,7 @@ pub use bootstrap_token::BootstrapToken;
 pub use cluster_info::unverified_cluster_info;
 pub use component::{component_health, url_of as component_url};
 pub use config_map::config_map_entry;
+pub use discovery::{find_resource, resources_of};
 pub use dns::cluster_dns;
 pub use error::ApiError;
 pub use health::{
@@ -77,3 +80,4 @@ pub use tokens::{empty_token_secret, key_id_of, request_token, token_secrets};
 pub use upgrade::{
     UPGRADE_MARK, exhausted_budgets, marked_nodes, remove_from_service, removed_apis_in_use,
 };
+pub use whole_objects::{ObjectBody, ObjectRequest};

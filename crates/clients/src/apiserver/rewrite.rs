@@ -14,7 +14,7 @@ use super::error::ApiError;
 use super::nodes::items;
 use super::pages::Pages;
 
-const METADATA: &str = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
+pub(super) const METADATA: &str = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
 
 /// The number of requests that are under way at a time.
 const PARALLEL: usize = 8;

@@ -33,6 +33,7 @@ pub use connect::connect_all;
 pub use connection::Connection;
 pub use consistency::{data_fingerprints, verify_consistency};
 pub use inventory::KeyAt;
+pub use keys::ConditionalPut;
 pub use lag::{Lag, LagLimit};
 pub use member::{LEARNER_NOT_READY, Membership};
 pub use observe::{observe, observe_all, observe_all_settled, observe_settled};

@@ -51,6 +51,8 @@ pub struct HttpRequest<'a> {
     pub token: Option<&'a Zeroizing<String>>,
     /// A JSON document to send; with `PATCH`, a merge patch (RFC 7386).
     pub json: Option<String>,
+    /// An object in Kubernetes' protobuf to send instead.
+    pub protobuf: Option<Vec<u8>>,
     /// The media type to ask for.
     pub accept: Option<&'a str>,
     /// The user that a kube-apiserver is to take the client for.
@@ -69,6 +71,7 @@ impl<'a> HttpRequest<'a> {
             path,
             token: None,
             json: None,
+            protobuf: None,
             accept: None,
             impersonate: None,
             remote_user: None,
@@ -342,12 +345,16 @@ fn head_of(request: &HttpRequest<'_>) -> Builder {
         head = head.header(header::CONTENT_TYPE, "application/merge-patch+json");
     } else if request.json.is_some() {
         head = head.header(header::CONTENT_TYPE, "application/json");
+    } else if request.protobuf.is_some() {
+        head = head.header(header::CONTENT_TYPE, "application/vnd.kubernetes.protobuf");
     }
     head
 }
 
 fn body_of(request: &HttpRequest<'_>) -> Bytes {
-    request.json.clone().unwrap_or_default().into()
+    let json = request.json.clone().map(String::into_bytes);
+    let body = json.or_else(|| request.protobuf.clone());
+    body.unwrap_or_default().into()
 }
 
 async fn read_response(
