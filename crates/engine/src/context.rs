@@ -43,6 +43,8 @@ pub struct Context {
     pub backup_dir: PathBuf,
     /// The decoded snapshot to restore, if that is not the file named in the step.
     pub snapshot: Option<Arc<File>>,
+    /// The keys and objects that `restore --only` writes.
+    pub undeletion: Option<Arc<crate::Undeletion>>,
     /// The files and images that steps install from packages.
     pub packages: Arc<Contents>,
     /// True after a restore of this run has failed, and has cleaned up after itself.
@@ -196,6 +198,7 @@ impl Executor for Context {
             store: self.store.clone(),
             backup_dir: self.backup_dir.clone(),
             snapshot: self.snapshot.clone(),
+            undeletion: self.undeletion.clone(),
             packages: Arc::clone(&self.packages),
             roots: Arc::clone(&self.roots),
             ..Self::default()

@@ -17,6 +17,7 @@ mod remote_error;
 mod remote_keys;
 mod remote_steps;
 mod schedule;
+mod undeletion;
 mod verify_rollback;
 
 pub use apiserver::{apiserver_access, etcd_access, load_credentials};
@@ -28,11 +29,12 @@ pub use engine::{
 pub use error::StepError;
 pub use journal::Journal;
 pub use operations::{
-    etcd_failure, is_left_empty, is_lost, kept_key_suffix, kept_path, logged_by_pod,
+    ObjectWriter, etcd_failure, is_left_empty, is_lost, kept_key_suffix, kept_path, logged_by_pod,
     recorded_authority, undone_path, wait_until_published, writes_since,
 };
 pub use poll::Poll;
 pub use receipt_file::{ReceiptError, load_receipt, load_trusted_receipt, store_receipt};
 pub use remote_keys::{generate as generate_key, parse_key};
 pub use remote_steps::{AgentState, client_writes, data_damage, stored_kubernetes, v2_keys};
+pub use undeletion::Undeletion;
 pub use verify_rollback::NotServing;

@@ -56,6 +56,7 @@ mod saved;
 pub mod supervisor;
 pub mod tls_files;
 pub mod trials;
+pub mod undeleting;
 pub mod wiping;
 
 pub use apiserver::{ApiserverPod, ApiserverRow, EtcdServers, HeldLease, LeaseRow};

@@ -35,6 +35,8 @@ pub struct Plan {
     pub differences: Vec<String>,
     /// The settings that get other values.
     pub settings: Vec<SettingChange>,
+    /// A line for each value of a key or an object that is set back.
+    pub replaced_values: Vec<String>,
     /// Those of the notes that only describe the steps.
     pub details: Vec<String>,
     /// Sentences on what is due, but left to a later run because the operator has asked for that.

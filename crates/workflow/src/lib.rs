@@ -33,6 +33,7 @@ pub mod restore;
 pub mod run;
 pub mod snapshot;
 pub mod ssh;
+pub mod undelete;
 
 pub use documents::write_documents;
 pub use etcdha_model::Refusal;

@@ -27,6 +27,9 @@ impl Report for PlanReport<'_> {
             page.table(&table(self.0));
             page.blank();
         }
+        for line in &self.0.replaced_values {
+            page.line(format!("~ {}", sanitize(line)));
+        }
         for note in &self.0.notes {
             let note = wrapped(&sanitize(note));
             page.line(format!("{} {note}", Style::Warn.paint("!")));
@@ -54,6 +57,7 @@ pub(super) fn document(plan: &Plan) -> v1::Plan<'_> {
             })
             .collect(),
         settings: grouped_settings(&plan.settings),
+        replaced_values: &plan.replaced_values,
         checked: &plan.checked,
         notes: &plan.notes,
     }

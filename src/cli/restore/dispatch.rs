@@ -16,7 +16,7 @@ use etcdha_workflow::restore::{RebuildFile, ensure_reachable};
 use super::backup::Backup;
 use super::cluster::{self, ensure_members_remain, ensure_moment_is_same};
 use super::remains::{collect_remains, without_lost};
-use super::{RestoreClusterArgs, copied, lost_files, rebuild};
+use super::{RestoreClusterArgs, copied, lost_files, rebuild, undelete};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::output::{Output, sanitize};
 use crate::cli::recover::{ForRestore, recover_for_restore};
@@ -48,7 +48,13 @@ pub(in crate::cli) fn restore_cluster(
     output: &Output,
 ) -> Outcome {
     let common = &args.common;
+    if let Some(only) = &args.undelete.only {
+        return undelete::run(only, args, session, output);
+    }
     common.ensure_bump()?;
+    if let Some(deleted) = &common.source.moment.before_delete {
+        undelete::suggest(deleted, output);
+    }
     let own = cluster_source::read(session)?;
     if let Some(own) = &own {
         ensure_members_remain(&own.checked.spec, &args.without)?;

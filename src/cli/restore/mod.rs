@@ -11,6 +11,7 @@ mod rebuild;
 mod remains;
 mod report;
 mod request;
+mod undelete;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -182,7 +183,10 @@ impl CommonArgs {
 
 /// Bring the cluster back, with the repair that loses least
 ///
-/// It reads every host first. If hosts have lost files such as certificates or manifests, but not
+/// After a wrong deletion, --only brings back a namespace, an object or a prefix of keys, and stops
+/// nothing. It saves etcd's own history first and looks there, so it needs no backup if it is run soon.
+///
+/// Otherwise it reads every host first. If hosts have lost files such as certificates or manifests, but not
 /// their data, it only puts those files back. If etcd has lost its quorum, it recovers the writes
 /// that are left on the disks, as `etcdha recover` does. Only if the backup has more does it restore
 /// that. If the hosts are bare, it rebuilds them from the files in the backup; Kubernetes' workers
@@ -199,6 +203,8 @@ impl CommonArgs {
 /// the snapshot, any failure puts everything back. If the command is interrupted, run it again.
 ///
 /// Examples:
+///   $ etcdha restore --only namespace/shop
+///   $ etcdha restore --only secret/db -n shop --at '1 hour ago' --replace
 ///   $ etcdha restore --identity backup.key
 ///   $ etcdha restore --identity backup.key --before-delete namespace/shop --replace-running
 ///   $ etcdha restore etcd.db --without m3
@@ -213,6 +219,8 @@ impl CommonArgs {
 pub(in crate::cli) struct RestoreClusterArgs {
     #[command(flatten)]
     common: CommonArgs,
+    #[command(flatten)]
+    undelete: undelete::UndeleteArgs,
 
     /// Members that are lost for good, comma-separated; the new cluster won't have them
     #[arg(

@@ -15,6 +15,7 @@ mod moment_args;
 mod pack_args;
 mod periods;
 mod prune;
+pub(super) mod rescue;
 pub(super) mod save;
 mod save_report;
 mod schedule;

@@ -18,7 +18,7 @@ pub(in crate::cli) struct MomentArgs {
 
     /// Use the last moment before the keys with this prefix, or namespace/NAME, were deleted
     #[arg(long, value_name = "PREFIX")]
-    pub(super) before_delete: Option<KeySelector>,
+    pub(in crate::cli) before_delete: Option<KeySelector>,
 
     /// Use the last moment before the cluster lost its data and started empty
     #[arg(long)]
@@ -26,7 +26,7 @@ pub(in crate::cli) struct MomentArgs {
 }
 
 impl MomentArgs {
-    pub(super) fn at(&self) -> Option<At> {
+    pub(in crate::cli) fn at(&self) -> Option<At> {
         self.at.map(|typed| typed.at)
     }
 

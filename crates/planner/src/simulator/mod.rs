@@ -195,6 +195,8 @@ impl<F: CommandFacts> Simulator<F> {
             | Action::LeaveService(_)
             | Action::DeleteNode(_)
             | Action::RestoreLabels(_)
+            | Action::RestoreKeys(_)
+            | Action::RestoreObjects(_)
             | Action::DeleteTokens(_) => {}
             // These matter only on a host that is being reset.
             Action::RemoveDir(_)

@@ -82,8 +82,10 @@ mod restart_member;
 mod restart_older_pods;
 mod restart_program;
 mod restore_data_dir;
+mod restore_keys;
 mod restore_labels;
 mod restore_mark;
+mod restore_objects;
 mod resume_program;
 mod retire_cas;
 mod retire_member;
@@ -220,8 +222,10 @@ pub use restart_member::RestartMember;
 pub use restart_older_pods::RestartOlderPods;
 pub use restart_program::{RestartProgram, Starter};
 pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, TargetDir};
+pub use restore_keys::{KeyWrite, RestoreKeys};
 pub use restore_labels::RestoreLabels;
 pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
+pub use restore_objects::{Finish, ObjectOperation, ObjectWrite, RestoreObjects};
 pub use resume_program::ResumeProgram;
 pub use retire_cas::RetireCas;
 pub use retire_member::{REMOVED, RetireMember, Supervisor};
@@ -558,6 +562,10 @@ actions! {
     DropRetiredKeys(DropRetiredKeys),
     /// Writes all encrypted objects again with the new key.
     RewriteEncrypted(Box<RewriteEncrypted>),
+    /// Writes keys of an earlier moment to etcd.
+    RestoreKeys(RestoreKeys),
+    /// Writes objects of an earlier moment through an apiserver.
+    RestoreObjects(RestoreObjects),
     /// Waits until the pods of a node have read tokens of the new key.
     WaitTokens(WaitTokens),
     /// Replaces the tokens in token Secrets.

@@ -75,6 +75,10 @@ pub(super) fn find(
 /// True if `request` repeats that of a receipt. Its flags may differ, because advice adds some.
 /// `planned` is the `command` of its plan, which `member replace` shares with `member add`.
 pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Receipt) -> bool {
+    // It finishes no whole restore, and a run of its own never counts as unfinished.
+    if request.command == "restore" && request.has_option("only") {
+        return false;
+    }
     let is_same_plan =
         [Some(request.command.as_str()), planned].contains(&Some(&receipt.plan.command));
     let Some(earlier) = &receipt.request else {
@@ -304,5 +308,21 @@ mod tests {
         ] {
             assert_eq!(continues(&now, planned, &earlier), expected, "{now:?}");
         }
+    }
+
+    #[test]
+    fn bringing_back_some_keys_does_not_finish_a_whole_restore() {
+        let whole = Request {
+            command: "restore".into(),
+            ..Request::default()
+        };
+        let mut earlier = receipt(1, "m1", StepState::Started, None);
+        earlier.request = Some(whole.clone());
+        assert!(continues(&whole, None, &earlier));
+        let only = Request {
+            options: Some([("only".into(), vec!["/a/".into()])].into()),
+            ..whole
+        };
+        assert!(!continues(&only, None, &earlier));
     }
 }

@@ -14,3 +14,4 @@ pub mod old_master;
 pub mod origin;
 pub mod rebuild;
 pub mod snapshot_notes;
+pub mod undelete;

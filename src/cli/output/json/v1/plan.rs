@@ -22,6 +22,13 @@ pub struct Plan<'a> {
     pub steps: Vec<PlanStep<'a>>,
     /// The settings that get other values.
     pub settings: Vec<SettingChange>,
+    /// For `restore --only --replace`: a line for each value that is set back.
+    #[serde(
+        default,
+        rename = "replacedValues",
+        skip_serializing_if = "<[String]>::is_empty"
+    )]
+    pub replaced_values: &'a [String],
     /// The checks that passed.
     pub checked: &'a [String],
     /// What to know before confirming.
