@@ -11,7 +11,7 @@ use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
 use crate::takeover::fixture::{assert_has, etcdha, shell};
 
-const PAGE: &str = "emergency/restore.md";
+const PAGES: [&str; 2] = ["emergency/restore.md", "emergency/deleted.md"];
 
 /// Writes the cluster file for the hosts that have joined, and makes a key. Returns its recipient.
 fn discover(masters: &Masters) -> String {
@@ -28,7 +28,8 @@ fn discover(masters: &Masters) -> String {
 
 /// Returns the page's command that has this flag.
 fn documented(flag: &str) -> String {
-    let mut commands = Guide::read(PAGE).commands("restore").into_iter();
+    let pages = PAGES.into_iter().map(Guide::read);
+    let mut commands = pages.flat_map(|page| page.commands("restore"));
     commands.find(|it| it.contains(flag)).unwrap() + " --yes"
 }
 

@@ -28,6 +28,7 @@ mod rotation;
 mod total_loss;
 mod total_loss_with_store;
 mod traffic;
+mod undelete;
 mod upgrade;
 mod verdict;
 mod worst_day;

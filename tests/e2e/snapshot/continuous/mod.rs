@@ -5,6 +5,7 @@ mod changes;
 mod deletions;
 mod faulty_store;
 mod hashes;
+mod undelete;
 
 use std::fs;
 use std::path::Path;

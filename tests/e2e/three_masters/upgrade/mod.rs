@@ -64,7 +64,7 @@ fn declare_old(masters: &Masters, nodes: &[&str], more: &str) {
     );
 }
 
-fn old_cluster(nodes: &[&str], installer: Installer) -> Masters {
+pub(super) fn old_cluster(nodes: &[&str], installer: Installer) -> Masters {
     let masters = bare(nodes);
     install_with(&masters, nodes, installer);
     declare_old(&masters, nodes, "");
@@ -74,7 +74,7 @@ fn old_cluster(nodes: &[&str], installer: Installer) -> Masters {
 }
 
 /// Changes the one line.
-fn declare_new(masters: &Masters) {
+pub(super) fn declare_new(masters: &Masters) {
     let [old, new] = releases();
     edit(masters, "etcdha.yaml", &old, &new);
 }
