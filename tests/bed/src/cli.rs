@@ -60,6 +60,8 @@ enum Command {
     BenchSave(bench::CommonOptions),
     /// Measure apply and doctor with 10 and 100 workers
     BenchScale(bench::CommonOptions),
+    /// Benchmark bringing back a deleted namespace against kubectl create
+    BenchUndelete(bench::CommonOptions),
     /// Benchmark an upgrade of Kubernetes by apply against kubeadm's procedure
     BenchUpgrade(bench::CommonOptions),
     /// Time commands on three masters, nearby and from far away
@@ -123,6 +125,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::BenchRestore(options) => bench::run_restore(&options),
         Command::BenchSave(options) => bench::run_save(&options),
         Command::BenchScale(options) => bench::run_scale(&options),
+        Command::BenchUndelete(options) => bench::run_undelete(&options),
         Command::BenchUpgrade(options) => bench::run_upgrade(&options),
         Command::BenchCommands(options) => bench::run_commands(&options),
         Command::BenchDefrag(options) => bench::run_defrag(&options),

@@ -19,6 +19,7 @@ mod run;
 mod save;
 mod scale;
 mod tools;
+mod undelete;
 mod upgrade;
 
 pub(crate) use apply::{ApplyOptions, run as run_apply};
@@ -35,6 +36,7 @@ pub(crate) use restore::{RestoreOptions, run as run_restore};
 pub(crate) use run::run;
 pub(crate) use save::run as run_save;
 pub(crate) use scale::run as run_scale;
+pub(crate) use undelete::run as run_undelete;
 pub(crate) use upgrade::run as run_upgrade;
 
 /// If this variable is set, some benchmarks also print the progress of etcdha, which has the time of
