@@ -22,6 +22,7 @@ mod lost_files;
 mod maintenance;
 mod other_releases;
 mod prediction;
+mod proxy_drain;
 mod repoint;
 mod restore;
 mod rotation;

@@ -27,10 +27,9 @@ impl Operation for SetDrained {
         if !self.is_drained {
             return undrain(self, node).await;
         }
-        let list = node.read(&self.list)?.unwrap_or_default();
-        let list = Drains::parse(&String::from_utf8_lossy(&list));
-        if !stat::exists(node.path(&self.config))? || list.is_ok_and(|it| it.contains(self.server))
-        {
+        let has_front_end = !self.is_proxy_only && stat::exists(node.path(&self.config))?;
+        let drains_front_end = has_front_end && is_listed(self, node)? != Some(true);
+        if !drains_front_end && !self.is_proxy_only {
             return Ok(Outcome::Unchanged);
         }
         files::ensure_dir(node.path(Self::MARKS), 0o755)?;
@@ -39,7 +38,10 @@ impl Operation for SetDrained {
             b"",
             0o644,
         )?;
-        call(self, node, true).await?;
+        set_in_proxies(self, node, true).await?;
+        if drains_front_end {
+            call(self, node, true)?;
+        }
         Ok(Outcome::Plain)
     }
 
@@ -53,12 +55,24 @@ async fn undrain(step: &SetDrained, node: &Node) -> Result<Outcome, StepError> {
     if !stat::exists(&mark)? {
         return Ok(Outcome::Unchanged);
     }
-    call(step, node, false).await?;
+    set_in_proxies(step, node, false).await?;
+    if !step.is_proxy_only && is_listed(step, node)? != Some(false) {
+        call(step, node, false)?;
+    }
     files::remove(mark)?;
     Ok(Outcome::Plain)
 }
 
-async fn call(step: &SetDrained, node: &Node, is_drained: bool) -> Result<(), StepError> {
+/// Returns whether the front end has drained the apiserver, unless its list is damaged.
+fn is_listed(step: &SetDrained, node: &Node) -> Result<Option<bool>, StepError> {
+    let Some(list) = node.read(&step.list)? else {
+        return Ok(Some(false));
+    };
+    let list = Drains::parse(&String::from_utf8_lossy(&list));
+    Ok(list.ok().map(|it| it.contains(step.server)))
+}
+
+async fn set_in_proxies(step: &SetDrained, node: &Node, is_drained: bool) -> Result<(), StepError> {
     for program in [ProxyProgram::Haproxy, ProxyProgram::Nginx] {
         let path = proxy_config_path(program);
         let config = node.read(&path)?.unwrap_or_default();
@@ -68,6 +82,10 @@ async fn call(step: &SetDrained, node: &Node, is_drained: bool) -> Result<(), St
             reload(node, &proxy_unit_name(program)).await?;
         }
     }
+    Ok(())
+}
+
+fn call(step: &SetDrained, node: &Node, is_drained: bool) -> Result<(), StepError> {
     let config = format!("--config={}", step.config.display());
     tool::frontend(node, &[verb(is_drained), &step.server.to_string(), &config])
 }

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use etcdha_model::etcd::{MemberView, QuorumStatus, Voters};
-use etcdha_model::{Host, MemberId, NodeName, Refusal};
+use etcdha_model::{ClusterSpec, Host, MemberId, NodeName, OutsideProxy, Refusal};
 use etcdha_steps::{Action, LeaveService, MoveLeader, Plan, SetDrained, Target, VerifyMembers};
 
 use super::{ApiPause, Apiserver, Policy, Situation};
@@ -210,7 +210,9 @@ impl<'a> Rolling<'a> {
         };
         let steps = |is_drained| {
             let drains = drains.iter();
-            drains.map(move |(node, server)| SetDrained::step(node, *server, is_drained))
+            drains.map(move |(node, server, is_proxy_only)| {
+                SetDrained::step_for(node, *server, is_drained, *is_proxy_only)
+            })
         };
         self.plan.steps.extend(steps(true));
         add_steps(self);
@@ -219,8 +221,11 @@ impl<'a> Rolling<'a> {
     }
 
     /// Returns each front end that uses this apiserver and has another one, with the address under
-    /// which it knows this one.
-    fn drains(&mut self, apiserver: &Apiserver) -> Result<Vec<(NodeName, SocketAddr)>, Refusal> {
+    /// which it knows this one. Nodes where only the proxy does so come with `true`.
+    fn drains(
+        &mut self,
+        apiserver: &Apiserver,
+    ) -> Result<Vec<(NodeName, SocketAddr, bool)>, Refusal> {
         let surroundings = self.situation.surroundings;
         let name = &apiserver.wait.target.name;
         if !surroundings.has_apiserver_besides(name) {
@@ -239,8 +244,14 @@ impl<'a> Rolling<'a> {
         for front_end in &surroundings.front_ends {
             let servers: Vec<_> = front_end.servers.iter().filter(is_this_apiserver).collect();
             if servers.len() < front_end.servers.len() {
-                let on_node = |server: &SocketAddr| (front_end.node.clone(), *server);
+                let on_node = |server: &SocketAddr| (front_end.node.clone(), *server, false);
                 drains.extend(servers.into_iter().map(on_node));
+            }
+            // A master's front end has only its own apiserver, but its proxy has all of them.
+            if let Some(server) = proxied_address(self.situation.spec, &front_end.node, name)
+                && !drains.contains(&(front_end.node.clone(), server, false))
+            {
+                drains.push((front_end.node.clone(), server, true));
             }
         }
         if self.policy.api_pause != ApiPause::LeaveToCaller {
@@ -283,4 +294,14 @@ impl<'a> Rolling<'a> {
             ..self.plan
         }
     }
+}
+
+/// Returns the address at which a node's haproxy or nginx reaches a master, if it has one of them.
+fn proxied_address(spec: &ClusterSpec, node: &NodeName, master: &NodeName) -> Option<SocketAddr> {
+    let has_proxy = spec.frontend.proxy.program? != OutsideProxy::Lvs
+        && spec.proxy_nodes().iter().any(|it| it.name == *node);
+    has_proxy.then_some(SocketAddr::new(
+        spec.member(master)?.address,
+        spec.apiserver.port,
+    ))
 }

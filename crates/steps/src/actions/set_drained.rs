@@ -24,11 +24,19 @@ pub struct SetDrained {
     pub config: PathBuf,
     /// Its list of drained servers.
     pub list: PathBuf,
+    /// True if the node's front end goes on using the apiserver, or has never used it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_proxy_only: bool,
 }
 
 impl fmt::Display for SetDrained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "front end: {} {}", verb(self.is_drained), self.server)
+        let what = if self.is_proxy_only {
+            "proxy"
+        } else {
+            "front end"
+        };
+        write!(f, "{what}: {} {}", verb(self.is_drained), self.server)
     }
 }
 
@@ -51,9 +59,20 @@ impl SetDrained {
 
     /// Returns the step that takes an apiserver out of a node's front end, or puts it back.
     pub fn step(node: &NodeName, server: SocketAddr, is_drained: bool) -> Step {
+        Self::step_for(node, server, is_drained, false)
+    }
+
+    /// Like [`Self::step`], and may leave the front end alone.
+    pub fn step_for(
+        node: &NodeName,
+        server: SocketAddr,
+        is_drained: bool,
+        is_proxy_only: bool,
+    ) -> Step {
         let drain = Self {
             server,
             is_drained,
+            is_proxy_only,
             config: Self::CONFIG.into(),
             list: Path::new(HOST_STATE).join(Self::LIST),
         };
