@@ -7,10 +7,10 @@ use std::sync::Arc;
 use clap::Args;
 use etcdha_engine::{Context, Undeletion};
 use etcdha_formats::snapshot::segments::{At, KeySelector};
-use etcdha_formats::snapshot::undelete::{MAX_KEYS, Selected, Selection, StorageKeys, keys_at};
+use etcdha_formats::snapshot::undelete::{Selected, Selection, StorageKeys, keys_at};
 use etcdha_host::locked;
-use etcdha_model::{RefusalId, counted};
-use etcdha_planner::commands::restore::undelete::{Planned, Undelete};
+use etcdha_model::counted;
+use etcdha_planner::commands::restore::undelete::{Planned, Undelete, refusals};
 use etcdha_workflow::undelete::{Earlier, Kubernetes, UndeleteError, prepare, unmet};
 
 use self::moment::{Chosen, Search};
@@ -222,14 +222,13 @@ fn earlier<'a>(chosen: &Chosen, selection: &'a Selection) -> Result<Earlier<'a>,
         keys_at(image, chosen.revision, selection)
     })?;
     let Some(keys) = keys else {
-        let what = format!("{selection} has more than {MAX_KEYS} keys");
-        let refused = CliError::refused(RefusalId::SelectionUnsupported, what);
-        return Err(refused.fix("bring them back in parts, each named by a longer prefix"));
+        return Err(CliError::refusal(refusals::too_many_keys(selection)));
     };
     if !keys.iter().any(|stored| selection.names(&stored.key)) {
-        let what = format!("{} has no key of {selection}", chosen.describe());
-        let refused = CliError::refused(RefusalId::DeletionNotFound, what);
-        return Err(refused.fix("check the name, or choose an earlier moment or snapshot"));
+        return Err(CliError::refusal(refusals::no_key(
+            selection,
+            &chosen.describe(),
+        )));
     }
     Ok(Earlier {
         snapshot: Arc::clone(&chosen.source.file),

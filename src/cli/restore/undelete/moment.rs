@@ -11,6 +11,7 @@ use etcdha_formats::snapshot::segments::At;
 use etcdha_formats::snapshot::undelete::{History, PastDeletion, Selection, StorageKeys};
 use etcdha_formats::snapshot::{SnapshotError, current_revision, digest};
 use etcdha_model::{RefusalId, SnapshotLocation, counted};
+use etcdha_planner::commands::restore::undelete::refusals;
 
 use crate::cli::error::CliError;
 use crate::cli::exit_code::ExitCode;
@@ -20,9 +21,6 @@ use crate::cli::snapshot::backups::Backups;
 use crate::cli::snapshot::rescue;
 use crate::cli::snapshot::selection::{self, Purpose};
 use crate::cli::snapshot::source::{OpenError, SourceArgs};
-
-/// The most deletions that a refusal lists.
-const MAX_LISTED: usize = 6;
 
 pub(super) struct Chosen {
     pub(super) source: Source,
@@ -192,29 +190,11 @@ impl Search<'_> {
         if is_intact {
             return Ok(());
         }
-        let what = format!(
-            "{} does not end with the SHA-256 of its contents",
-            source.location
-        );
-        let fix = "take another snapshot; for a copy of a member's database, add --skip-hash-check";
-        Err(CliError::refused(RefusalId::DigestMismatch, what).fix(fix))
+        Err(CliError::refusal(refusals::wrong_digest(&source.location)))
     }
 
     fn ambiguous(&self, deletions: &[PastDeletion]) -> CliError {
-        let mut what = format!(
-            "it is not clear which deletion of {} is meant",
-            self.selection
-        );
-        for deletion in deletions.iter().rev().take(MAX_LISTED) {
-            what += &format!(
-                "\n{}: --at {}",
-                counted(deletion.keys, "key"),
-                deletion.before
-            );
-        }
-        let fix = "add the flag at the end of a line, of which the first is the latest; \
-                   --dry-run shows the keys";
-        CliError::refused(RefusalId::MomentAmbiguous, what).fix(fix)
+        CliError::refusal(refusals::ambiguous(self.selection, deletions))
     }
 
     fn not_in_history(&self, history: &History, of_backups: CliError) -> CliError {
@@ -229,9 +209,7 @@ impl Search<'_> {
             }
         };
         let mut error = if has_no_backup(&of_backups) {
-            let refused = CliError::refused(RefusalId::DeletionNotFound, what);
-            let refused = refused.detail(of_backups.reason().to_owned());
-            refused.fix("check the name, or name a backup: a snapshot, its directory, or s3://BUCKET/PREFIX")
+            CliError::refusal(refusals::no_backup(what)).detail(of_backups.reason().to_owned())
         } else {
             of_backups.detail(what)
         };

@@ -7,6 +7,7 @@ mod difference;
 mod kinds;
 mod objects;
 mod order;
+pub mod refusals;
 #[cfg(test)]
 mod tests;
 
