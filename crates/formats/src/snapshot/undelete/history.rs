@@ -161,6 +161,12 @@ impl History {
                 let is_compacted = at.main <= search.history.oldest;
                 search.history.is_last_cut_off |= is_compacted;
                 search.history.ends_in_deletion = effect == Effect::Deleted;
+                // A run that was interrupted has created the namespace, but not all that was in it.
+                let is_recreated = effect == Effect::Written && search.history.is_last_cut_off;
+                if is_recreated && !is_compacted {
+                    search.removals.clear();
+                    search.keys.retain(|_, it| matches!(it, KeyState::Present));
+                }
                 search.history.is_last_cut_off &= effect == Effect::Deleted;
             }
             let is_object = selection.object_path(change.key).is_some();

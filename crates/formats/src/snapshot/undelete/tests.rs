@@ -100,6 +100,8 @@ fn the_deletion_of_a_namespace_begins_with_its_mark() {
     assert_eq!((loss.before, loss.keys), (5, 2));
     let late = history(&revisions, 6, shop());
     assert!(late.is_last_cut_off && late.deletions.is_empty());
+    let recreated = [&revisions[..], &revisions[..1]].concat();
+    assert_eq!(history(&recreated, 6, shop()).deletions, []);
 }
 
 #[test]

@@ -232,6 +232,9 @@ impl Deciding<'_> {
             &mut *self.notes
         };
         let mut finish = self.kinds.adapt(summary, &mut write, returning, notes);
+        // A claim that comes back empty has lost its data.
+        let had_volume = summary.details["spec"]["volumeName"].is_string();
+        self.planned.lost += usize::from(had_volume && write.volume.is_none() && !is_unfinished);
         finish.restores_managers = summary.was_applied;
         finish.is_last |= is_unfinished;
         finish.adds_owners |= is_unfinished && !write.owners.is_empty();

@@ -182,3 +182,11 @@ fn a_difference_shows_no_secret() {
         "8 B -> 7 B, with changes in a"
     );
 }
+
+#[test]
+fn a_claim_without_its_volume_counts_as_a_loss() {
+    let mut facts = facts(&[("v1", "PersistentVolumeClaim", "")]);
+    assert_eq!(planned(&facts).lost, 0);
+    facts.earlier[1].summary.details = json!({"spec": {"volumeName": "gone"}});
+    assert_eq!(planned(&facts).lost, 1);
+}
