@@ -140,8 +140,9 @@ impl<'a> Rolling<'a> {
             self.push(name, action);
         }
         self.drained(turn.apiserver, |rolling| {
-            rolling.move_leader_away(turn.member);
+            // A leader that hands over rejects writes, so its apiserver should have no clients by then.
             rolling.leave_service(turn.apiserver);
+            rolling.move_leader_away(turn.member);
             for action in turn.work {
                 let step = with_voters(rolling.without_one(), name, action);
                 rolling.plan.steps.push(step);
@@ -179,7 +180,7 @@ impl<'a> Rolling<'a> {
         self.push(Target::Cluster, Action::MoveLeader(transfer));
     }
 
-    /// In an upgrade, adds the step that keeps pods away from an apiserver. The next one must stop it.
+    /// In an upgrade, adds the step that keeps pods away from an apiserver for some seconds.
     pub fn leave_service(&mut self, apiserver: Option<&Apiserver>) {
         let Some(apiserver) = apiserver.filter(|it| it.is_ready && self.policy.is_upgrade) else {
             return;
