@@ -1,6 +1,7 @@
 //! Checks that any value can be read and patched as an object of Kubernetes, or is rejected.
 
-use etcdha_formats::snapshot::undelete::{Encoded, StorageKeys};
+use etcdha_formats::snapshot::objects::{StorageKeys};
+use etcdha_model::kubernetes::ObjectBody;
 use serde_json::json;
 
 pub(crate) fn run(bytes: &[u8]) {
@@ -13,7 +14,7 @@ pub(crate) fn run(bytes: &[u8]) {
     };
     drop((object.summary(), object.managed_fields()));
     let patch = json!({"metadata": {"uid": null, "labels": {"a": "b"}}});
-    if let Some(Encoded::Protobuf(patched)) = object.patched(&[&patch]) {
+    if let Some(ObjectBody::Protobuf(patched)) = object.patched(&[&patch]) {
         let summary = keys.open(b"", &patched).ok().and_then(|it| it.summary());
         assert_eq!(summary, None, "it still has a UID");
     }

@@ -5,7 +5,8 @@ use std::fs::File;
 use std::sync::{Arc, Mutex};
 
 use etcdha_clients::apiserver::ApiAccess;
-use etcdha_formats::snapshot::undelete::{StorageKeys, StoredKey};
+use etcdha_formats::snapshot::objects::StorageKeys;
+use etcdha_formats::snapshot::undelete::StoredKey;
 use etcdha_host::locked;
 use etcdha_steps::{KeyWrite, ObjectWrite};
 use zeroize::Zeroizing;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use etcdha_formats::snapshot::undelete::{ObjectSummary, Owner, StoredKey, Unreadable};
+use etcdha_formats::snapshot::objects::{ObjectSummary, Owner, Unreadable};
+use etcdha_formats::snapshot::undelete::StoredKey;
 use etcdha_model::kubernetes::{ApiResource, ObjectId};
 use serde_json::Value;
 

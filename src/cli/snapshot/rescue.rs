@@ -3,10 +3,11 @@
 //! Each snapshot has a directory of its own below the state directory, and is encrypted like the
 //! declared backups. It stays for a week, so that a later run finds a deletion which etcd has forgotten.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use etcdha_backup::save::Saved;
 use etcdha_backup::source::Source;
-use etcdha_clients::etcd::ClusterAccess;
+use etcdha_clients::etcd::{ClusterAccess, observe};
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_host::files;
 use etcdha_model::SnapshotLocation;
@@ -17,28 +18,38 @@ use super::pack_args::declared_packing;
 use super::save::{request_for, save_unreported};
 use super::source::{OpenError, SourceArgs, open_at};
 use crate::cli::error::CliError;
+use crate::cli::etcd::cluster_error;
 use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
 const KEPT_MILLISECONDS: i64 = 7 * 24 * 3600 * 1000;
 
-/// Saves a snapshot. Returns it, and then the earlier ones of the same cluster from the newest on.
+/// The snapshots of a cluster's history.
+#[derive(Default)]
+pub(in crate::cli) struct Histories {
+    /// The one that this run has saved.
+    pub(in crate::cli) present: Option<SnapshotLocation>,
+    /// Those of earlier runs that have more, from the newest on.
+    pub(in crate::cli) earlier: Vec<SnapshotLocation>,
+}
+
+fn root(session: &Session) -> std::io::Result<PathBuf> {
+    std::path::absolute(session.run.state().join("snapshots/history"))
+}
+
 pub(in crate::cli) fn save(
     spec: Option<&Cluster>,
     access: &ClusterAccess,
-    args: &SourceArgs,
     session: &Session,
     output: &Output,
-) -> Result<Vec<SnapshotLocation>, CliError> {
+) -> Result<Saved, CliError> {
     let mut encoding = declared_packing(spec.and_then(|it| it.backup.as_ref()))?;
     encoding.compression = None;
     if let Some(spec) = spec {
         session.run.ensure_current_recipients(spec)?;
     }
-    let all = std::path::absolute(session.run.state().join("snapshots/history"))?;
-    let now = Timestamp::now();
-    let directory = all.join(format!("{}/", now.as_millisecond()));
+    let directory = root(session)?.join(format!("{}/", Timestamp::now().as_millisecond()));
     files::ensure_dir(directory.as_path(), 0o700)?;
     let request = request_for(spec, directory.into(), encoding, session)?;
     let saved = block_on(Box::pin(save_unreported(&request, access, output)))??;
@@ -46,52 +57,65 @@ pub(in crate::cli) fn save(
         "etcd's history is saved in {}.",
         saved.location
     )));
-    let mut earlier = Vec::new();
-    for name in files::list(all.as_path())? {
-        let Ok(begun) = name.parse() else {
+    Ok(saved)
+}
+
+/// Lists the cluster's snapshots. It removes those that are too old, or that `new` contains.
+pub(in crate::cli) fn list(
+    new: Option<Saved>,
+    access: &ClusterAccess,
+    args: &SourceArgs,
+    session: &Session,
+) -> Result<Histories, CliError> {
+    let cluster = match &new {
+        Some(new) => new.record.cluster.id.clone(),
+        None => {
+            let found = block_on(observe(access))?;
+            found
+                .map_err(|error| cluster_error(&error))?
+                .cluster_id
+                .to_string()
+        }
+    };
+    let (root, mut earlier) = (root(session)?, Vec::new());
+    for name in files::list(root.as_path())? {
+        let (Ok(begun), directory) = (name.parse(), root.join(name)) else {
             continue;
         };
-        if now.as_millisecond().saturating_sub(begun) > KEPT_MILLISECONDS {
-            files::remove_tree(all.join(name))?;
-        } else if begun != now.as_millisecond() {
-            earlier.extend(keep_or_remove(
-                &all.join(name),
-                &saved.record,
-                args,
-                session,
-            )?);
+        if Timestamp::now().as_millisecond().saturating_sub(begun) > KEPT_MILLISECONDS {
+            files::remove_tree(directory)?;
+            continue;
+        }
+        let listing = args
+            .for_location(&directory.clone().into())
+            .find(session)?
+            .list(false)?;
+        for stored in listing.snapshots {
+            let Some(record) = stored.record.filter(|it| it.cluster.id == cluster) else {
+                continue;
+            };
+            match &new {
+                Some(new)
+                    if new
+                        .location
+                        .path()
+                        .is_some_and(|it| it.starts_with(&directory)) => {}
+                Some(new) if contains(&new.record, &record) => {
+                    files::remove_tree(directory.as_path())?
+                }
+                _ => earlier.push((record.revision, stored.location)),
+            }
         }
     }
     earlier.sort_by_key(|(revision, _)| -revision);
-    let earlier = earlier.into_iter().map(|(_, location)| location);
-    Ok([saved.location].into_iter().chain(earlier).collect())
+    Ok(Histories {
+        present: new.map(|it| it.location),
+        earlier: earlier.into_iter().map(|(_, location)| location).collect(),
+    })
 }
 
-/// Returns the revision and the place of a directory's snapshot, if that has history which `new` lacks.
-fn keep_or_remove(
-    directory: &Path,
-    new: &SnapshotRecord,
-    args: &SourceArgs,
-    session: &Session,
-) -> Result<Option<(i64, SnapshotLocation)>, CliError> {
-    let location = PathBuf::from(directory).into();
-    let listing = args.for_location(&location).find(session)?.list(false)?;
-    // Another run may be about to write it.
-    let Some(stored) = listing.snapshots.into_iter().next() else {
-        return Ok(None);
-    };
-    let own = stored
-        .record
-        .as_ref()
-        .filter(|it| it.cluster.id == new.cluster.id);
-    let is_covered = own.is_some_and(|old| {
-        old.hash_kv.compact_revision == new.hash_kv.compact_revision && old.revision <= new.revision
-    });
-    if is_covered {
-        files::remove_tree(directory)?;
-        return Ok(None);
-    }
-    Ok(own.map(|record| (record.revision, stored.location.clone())))
+fn contains(new: &SnapshotRecord, old: &SnapshotRecord) -> bool {
+    old.hash_kv.compact_revision == new.hash_kv.compact_revision && old.revision <= new.revision
 }
 
 /// Opens one of them, with the operator's key.

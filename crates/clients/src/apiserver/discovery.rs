@@ -40,13 +40,16 @@ pub async fn find_resource(
     name: &str,
 ) -> Result<Option<ApiResource>, ApiError> {
     let name = name.to_lowercase();
-    let (name, group) = name.split_once('.').unwrap_or((&name, ""));
+    let (name, group) = name
+        .split_once('.')
+        .map_or((&*name, None), |(name, group)| (name, Some(group)));
+    let is_wanted = |own: &str| group.is_none_or(|group| group == own);
     let listed = access.object("/apis").await?.unwrap_or_default();
     // The groups come in the order of their priority, and so do the versions of each.
-    let groups = items(&listed["groups"]).filter(|it| group.is_empty() || it["name"] == group);
+    let groups = items(&listed["groups"]).filter(|it| it["name"].as_str().is_some_and(is_wanted));
     let versions = groups.flat_map(|it| items(&it["versions"]));
     let versions = versions.filter_map(|it| it["groupVersion"].as_str());
-    let versions = group.is_empty().then_some("v1").into_iter().chain(versions);
+    let versions = is_wanted("").then_some("v1").into_iter().chain(versions);
     let answers = join_all(versions.map(|version| resources_of(access, version))).await;
     let is_named =
         |it: &&ApiResource| it.plural == name || it.other_names.iter().any(|own| own == name);

@@ -80,4 +80,4 @@ pub use tokens::{empty_token_secret, key_id_of, request_token, token_secrets};
 pub use upgrade::{
     UPGRADE_MARK, exhausted_budgets, marked_nodes, remove_from_service, removed_apis_in_use,
 };
-pub use whole_objects::{ObjectBody, ObjectRequest};
+pub use whole_objects::ObjectRequest;

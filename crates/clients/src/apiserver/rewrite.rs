@@ -10,8 +10,8 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::access::ApiAccess;
+use super::discovery::find_resource;
 use super::error::ApiError;
-use super::nodes::items;
 use super::pages::Pages;
 
 pub(super) const METADATA: &str = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
@@ -36,19 +36,22 @@ pub async fn rewrite_all(
     resource: &str,
     writing: Writing,
 ) -> Result<Option<ApiError>, ApiError> {
-    let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
-    let Some(root) = root_of(access, group, plural).await? else {
+    // With its dot, a name without a group means only the core group.
+    let name = if resource.contains('.') {
+        resource.to_owned()
+    } else {
+        format!("{resource}.")
+    };
+    let Some(resource) = find_resource(access, &name).await? else {
         return Ok(None);
     };
-    let collection = format!("{root}/{plural}");
+    let collection = resource.collection("");
     let mut pages = Pages::new(access, &collection).of_metadata();
     let mut first_error = None;
     let rewrite = async |object: &Value| {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let path = match object["metadata"]["namespace"].as_str() {
-            Some(namespace) => format!("{root}/namespaces/{namespace}/{plural}/{name}"),
-            None => format!("{collection}/{name}"),
-        };
+        let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
+        let path = format!("{}/{name}", resource.collection(namespace));
         rewrite_object(access, &path, writing).await
     };
     while let Some(objects) = pages.next_page().await? {
@@ -58,28 +61,6 @@ pub async fn rewrite_all(
         }
     }
     Ok(first_error)
-}
-
-/// Returns the path of a version that serves the resource. A group's preferred version need not have
-/// all of its resources.
-async fn root_of(
-    access: &ApiAccess,
-    group: &str,
-    plural: &str,
-) -> Result<Option<String>, ApiError> {
-    if group.is_empty() {
-        return Ok(Some("/api/v1".to_owned()));
-    }
-    let found = access.object(&format!("/apis/{group}")).await?;
-    for version in items(&found.unwrap_or_default()["versions"]) {
-        let name = version["groupVersion"].as_str().unwrap_or_default();
-        let root = format!("/apis/{name}");
-        let served = access.object(&root).await?.unwrap_or_default();
-        if items(&served["resources"]).any(|it| it["name"] == plural) {
-            return Ok(Some(root));
-        }
-    }
-    Ok(None)
 }
 
 /// Rewrites one object. It is no error if that does not exist.

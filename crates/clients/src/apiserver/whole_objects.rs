@@ -1,6 +1,7 @@
 //! Writes whole objects of any kind, and reads their metadata.
 
 use etcdha_host::http::request::HttpRequest;
+use etcdha_model::kubernetes::ObjectBody;
 use hyper::Method;
 use serde_json::Value;
 
@@ -11,13 +12,6 @@ use super::rewrite::METADATA;
 
 /// An apiserver takes objects of 3 MiB, whose JSON can be larger.
 const MAX_OBJECT_BYTES: usize = 8 << 20;
-
-/// An object in one of the encodings that an apiserver accepts.
-#[derive(Clone)]
-pub enum ObjectBody {
-    Protobuf(Vec<u8>),
-    Json(String),
-}
 
 /// What a request does with an object.
 #[derive(Clone)]

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use etcdha_clients::apiserver::{ApiAccess, ApiError, ObjectBody, ObjectRequest};
-use etcdha_formats::snapshot::undelete::{Encoded, Owner, StoredObject};
+use etcdha_clients::apiserver::{ApiAccess, ApiError, ObjectRequest};
+use etcdha_formats::snapshot::objects::{Owner, StoredObject};
 use etcdha_host::locked;
 use etcdha_model::counted;
+use etcdha_model::kubernetes::ObjectBody;
 use etcdha_steps::{Finish, ObjectOperation, ObjectWrite, Outcome, RestoreObjects};
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -161,14 +162,10 @@ impl<'a> ObjectWriter<'a> {
             "ownerReferences": null,
         }});
         let own = Value::from_iter([("metadata", metadata)]);
-        match self
+        let patched = self
             .open(object)?
-            .patched(&[&anonymous, &object.patch, &own])
-        {
-            Some(Encoded::Protobuf(bytes)) => Ok(ObjectBody::Protobuf(bytes)),
-            Some(Encoded::Json(text)) => Ok(ObjectBody::Json(text)),
-            None => Err(Failure::Rejected("its stored form is damaged".to_owned())),
-        }
+            .patched(&[&anonymous, &object.patch, &own]);
+        patched.ok_or_else(|| Failure::Rejected("its stored form is damaged".to_owned()))
     }
 
     /// Returns the object as it is created.

@@ -8,7 +8,7 @@ use std::thread;
 
 use etcdha_model::Sha256;
 
-use crate::datadir::bolt::ReadAt;
+use crate::datadir::bolt::{BoltError, Image, ReadAt, Trailer};
 
 const BLOCK_BYTES: u64 = 256 * 1024;
 /// Blocks queued for hashing: few enough to stay in the CPU cache.
@@ -20,6 +20,20 @@ const QUEUED_BLOCKS: usize = 2;
 /// The source fails or is too short.
 pub fn digest<R: ReadAt + Sync + ?Sized>(source: &R, bytes: u64) -> io::Result<[u8; 32]> {
     digest_while(source, bytes, || true)
+}
+
+/// True if a snapshot ends with the SHA-256 of its contents.
+///
+/// # Errors
+/// The source fails.
+pub fn ends_with_own_digest<R: ReadAt + Sync>(image: &Image<R>) -> Result<bool, BoltError> {
+    let length = image.digested_bytes();
+    let found = digest(image.source(), length).map_err(|source| BoltError::Io {
+        offset: 0,
+        length,
+        source,
+    })?;
+    Ok(image.trailer() == Trailer::Digest(found))
 }
 
 /// Like [`digest`], but stops and returns a meaningless value once `should_continue` returns false.

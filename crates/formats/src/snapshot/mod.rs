@@ -17,6 +17,7 @@ mod live_keys;
 mod meta_bucket;
 mod mirror_pods;
 mod node_names;
+pub mod objects;
 pub mod packing;
 mod progress;
 mod receive;
@@ -40,7 +41,7 @@ pub mod undelete;
 pub mod verify;
 
 pub use clock_skew::is_in_future;
-pub use digest::{digest, digest_while};
+pub use digest::{digest, digest_while, ends_with_own_digest};
 pub use encrypted_values::{ValueGroup, value_groups};
 pub use error::{EntryError, SnapshotError};
 pub use hash_kv::{HashKv, hash_kv, hash_kv_compacted_at};

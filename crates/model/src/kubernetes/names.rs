@@ -1,4 +1,4 @@
-//! How objects and their resources are named in Kubernetes' API.
+//! How objects and their resources are named and sent in Kubernetes' API.
 
 use std::fmt;
 
@@ -90,4 +90,12 @@ impl ApiResource {
         let name = utf8_percent_encode(&id.name, NON_ALPHANUMERIC);
         format!("{}/{name}", self.collection(&id.namespace))
     }
+}
+
+/// An object in one of the encodings that an apiserver accepts. It has no `Debug`, because it may be a
+/// Secret.
+#[derive(Clone)]
+pub enum ObjectBody {
+    Protobuf(Vec<u8>),
+    Json(String),
 }

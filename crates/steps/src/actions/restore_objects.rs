@@ -7,7 +7,8 @@
 
 use std::fmt;
 
-use etcdha_formats::snapshot::undelete::{Owner, StoredKey};
+use etcdha_formats::snapshot::objects::Owner;
+use etcdha_formats::snapshot::undelete::StoredKey;
 use etcdha_model::kubernetes::ObjectId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::{ApiAccess, ApiError, ensure_ready_with_retries, find_resource};
-use etcdha_formats::snapshot::undelete::StorageKeys;
+use etcdha_formats::snapshot::objects::StorageKeys;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
@@ -115,6 +115,18 @@ impl Kubernetes {
             hosts: self.api.hosts.with_own_connections(),
             ..self.api.clone()
         }
+    }
+
+    /// False also for a namespace that is being deleted, or that an earlier run has not completed.
+    ///
+    /// # Errors
+    /// The apiserver does not answer.
+    pub async fn has_namespace(&self, name: &str) -> Result<bool, ApiError> {
+        let found = self.api.list_metadata("/api/v1/namespaces", |metadata| {
+            let live = super::objects::live_object(metadata);
+            metadata["name"] == name && !live.is_being_deleted && !live.is_unfinished
+        });
+        Ok(found.await?.contains(&true))
     }
 
     /// Finds the resource that kubectl would take this name for.

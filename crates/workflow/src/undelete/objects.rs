@@ -128,14 +128,15 @@ async fn list_live(
     resource: &ApiResource,
     namespace: &str,
 ) -> Result<Vec<(ObjectId, LiveObject)>, ApiError> {
-    let live = |metadata: &Value| {
-        let object = LiveObject {
-            uid: metadata["uid"].as_str().unwrap_or_default().to_owned(),
-            is_being_deleted: !metadata["deletionTimestamp"].is_null(),
-            is_unfinished: !metadata["labels"][RestoreObjects::UNFINISHED_LABEL].is_null(),
-        };
-        (id_of(resource, metadata), object)
-    };
+    let live = |metadata: &Value| (id_of(resource, metadata), live_object(metadata));
     api.list_metadata(&resource.collection(namespace), live)
         .await
+}
+
+pub(super) fn live_object(metadata: &Value) -> LiveObject {
+    LiveObject {
+        uid: metadata["uid"].as_str().unwrap_or_default().to_owned(),
+        is_being_deleted: !metadata["deletionTimestamp"].is_null(),
+        is_unfinished: !metadata["labels"][RestoreObjects::UNFINISHED_LABEL].is_null(),
+    }
 }

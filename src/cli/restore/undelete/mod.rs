@@ -5,12 +5,14 @@ mod moment;
 use std::sync::Arc;
 
 use clap::Args;
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::{Context, Undeletion};
-use etcdha_formats::snapshot::segments::{At, KeySelector};
-use etcdha_formats::snapshot::undelete::{Selected, Selection, StorageKeys, keys_at};
+use etcdha_formats::snapshot::segments::KeySelector;
+use etcdha_formats::snapshot::undelete::{Selected, Selection, keys_at};
 use etcdha_host::locked;
 use etcdha_model::counted;
 use etcdha_planner::commands::restore::undelete::{Planned, Undelete, refusals};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::undelete::{Earlier, Kubernetes, UndeleteError, prepare, unmet};
 
 use self::moment::{Chosen, Search};
@@ -21,7 +23,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
-use crate::cli::snapshot::rescue;
+use crate::cli::snapshot::rescue::{self, Histories};
 use crate::cli::snapshot::source::open_best_files;
 use crate::cli::{cluster_source, etcd};
 
@@ -61,22 +63,7 @@ pub(super) fn run(
     let (common, flags) = (&args.common, &args.undelete);
     let spec = cluster_source::load_optional(session)?;
     let access = etcd::access(&args.etcd, spec.as_ref())?;
-    let needs_history = !common.source.has_location()
-        && matches!(common.source.moment.at(), None | Some(At::Revision(_)));
-    let mut saved = Vec::new();
-    // A replacement destroys the present values, so they are saved in any case.
-    if needs_history || flags.replace {
-        match rescue::save(spec.as_ref(), &access, &common.source, session, output) {
-            Ok(snapshots) => saved = snapshots,
-            Err(error) if flags.replace || error.exit_code() != ExitCode::Failed => {
-                return Err(error);
-            }
-            Err(error) => output.warn(sanitize(&format!(
-                "etcd's history can't be saved, so only the backups are searched: {}",
-                error.one_line()
-            ))),
-        }
-    }
+    let histories = save_history(spec.as_ref(), &access, args, session, output)?;
     let mut kubernetes = match &spec {
         Some(spec) => block_on(Kubernetes::find(
             spec,
@@ -92,14 +79,12 @@ pub(super) fn run(
     let search = Search {
         args: &common.source,
         selection: &selection,
-        storage_keys: &kubernetes
-            .as_ref()
-            .map_or_else(StorageKeys::default, |it| it.keys.clone()),
+        kubernetes: kubernetes.as_ref(),
         skips_hash_check: common.skip_hash_check,
         session,
         output,
     };
-    let chosen = search.choose(&saved)?;
+    let chosen = search.choose(&histories)?;
     if let Some((kubernetes, backups)) = kubernetes.as_mut().zip(chosen.backups.as_ref()) {
         // Most backups need only the masters' keys. A value that lacks its key is named in the plan.
         match open_best_files(backups, &chosen.source, output) {
@@ -134,10 +119,37 @@ pub(super) fn run(
     let plan = std::mem::take(&mut planned.plan);
     let change = Change::new(plan, common.change, session, scope).without_ending();
     let changed = block_on(change.run(context, output))??;
-    if let (Changed::Applied(_), Some(kubernetes)) = (&changed, &kubernetes) {
+    if let (Changed::Applied(_) | Changed::Nothing, Some(kubernetes)) = (&changed, &kubernetes) {
         await_workloads(&planned, kubernetes, &work, args, output)?;
     }
     report(&changed, &request.what, planned.lost, &work, output)
+}
+
+/// Saves etcd's history if it is going to be searched. Before a replacement it is saved in any case,
+/// because that destroys the present values.
+fn save_history(
+    spec: Option<&Cluster>,
+    access: &ClusterAccess,
+    args: &RestoreClusterArgs,
+    session: &Session,
+    output: &Output,
+) -> Result<Histories, CliError> {
+    let (source, replaces) = (&args.common.source, args.undelete.replace);
+    if !replaces && !moment::searches_history(source) {
+        return Ok(Histories::default());
+    }
+    let new = match rescue::save(spec, access, session, output) {
+        Ok(new) => Some(new),
+        Err(error) if replaces || error.exit_code() != ExitCode::Failed => return Err(error),
+        Err(error) => {
+            let why = error.one_line();
+            output.warn(sanitize(&format!(
+                "etcd's present history is not searched: {why}"
+            )));
+            None
+        }
+    };
+    rescue::list(new, access, source, session)
 }
 
 fn selection(
@@ -284,18 +296,17 @@ fn report(
     for (what, why) in failures.iter().take(MAX_PROBLEMS) {
         output.warn(sanitize(&format!("{what}: {why}")));
     }
-    let (done, unneeded) = match lost + failures.len() {
-        0 => (
+    let problems = counted(lost + failures.len(), "problem");
+    let (done, unneeded) = if lost == 0 && failures.is_empty() {
+        (
             format!("{what} is back."),
             "nothing has to come back".to_owned(),
-        ),
-        problems => (
-            format!(
-                "{what} is back in part, with {} that the lines above name.",
-                counted(problems, "problem")
-            ),
-            "what is missing can't come back".to_owned(),
-        ),
+        )
+    } else {
+        (
+            format!("{what} is back in part, with {problems} that the lines above name."),
+            format!("no step would help with the {problems} that the lines above name"),
+        )
     };
     let results = Results {
         done: &sanitize(&done),

@@ -6,19 +6,22 @@
 use std::fs::File;
 
 use etcdha_backup::source::Source;
-use etcdha_formats::datadir::bolt::{Image, Trailer};
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::objects::StorageKeys;
 use etcdha_formats::snapshot::segments::At;
-use etcdha_formats::snapshot::undelete::{History, PastDeletion, Selection, StorageKeys};
-use etcdha_formats::snapshot::{SnapshotError, current_revision, digest};
-use etcdha_model::{RefusalId, SnapshotLocation, counted};
+use etcdha_formats::snapshot::undelete::{History, PastDeletion, Selected, Selection};
+use etcdha_formats::snapshot::{SnapshotError, current_revision, ends_with_own_digest};
+use etcdha_model::{RefusalId, counted};
 use etcdha_planner::commands::restore::undelete::refusals;
+use etcdha_workflow::undelete::Kubernetes;
 
 use crate::cli::error::CliError;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, sanitize};
+use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::snapshot::backups::Backups;
-use crate::cli::snapshot::rescue;
+use crate::cli::snapshot::rescue::{self, Histories};
 use crate::cli::snapshot::selection::{self, Purpose};
 use crate::cli::snapshot::source::{OpenError, SourceArgs};
 
@@ -32,10 +35,19 @@ pub(super) struct Chosen {
 pub(super) struct Search<'a> {
     pub(super) args: &'a SourceArgs,
     pub(super) selection: &'a Selection,
-    pub(super) storage_keys: &'a StorageKeys,
+    pub(super) kubernetes: Option<&'a Kubernetes>,
     pub(super) skips_hash_check: bool,
     pub(super) session: &'a Session,
     pub(super) output: &'a Output,
+}
+
+/// Only a continuous backup knows the time of a revision.
+fn needs_no_times(args: &SourceArgs) -> bool {
+    matches!(args.moment.at(), None | Some(At::Revision(_)))
+}
+
+pub(super) fn searches_history(args: &SourceArgs) -> bool {
+    !args.has_location() && needs_no_times(args)
 }
 
 /// Reads from a snapshot.
@@ -55,29 +67,28 @@ pub(super) fn read<'a, T>(
 }
 
 impl Search<'_> {
-    /// `saved` are the snapshots of etcd's history, from the newest on.
-    pub(super) fn choose(&self, saved: &[SnapshotLocation]) -> Result<Chosen, CliError> {
-        let is_by_revision = matches!(self.args.moment.at(), None | Some(At::Revision(_)));
-        if self.args.has_location() || !is_by_revision {
+    pub(super) fn choose(&self, histories: &Histories) -> Result<Chosen, CliError> {
+        if !searches_history(self.args) {
             return self.in_backups();
         }
-        let (mut newest, mut rescued) = (None, None);
-        for location in saved {
+        let (mut present, mut rescued) = (None, None);
+        for location in histories.present.iter().chain(&histories.earlier) {
             let source = rescue::open(location, self.args, self.session, self.output)?;
             let history = self.history(&source)?;
+            let is_present = histories.present.as_ref() == Some(location);
             if let Some(revision) = self.revision_in(&history)? {
                 let chosen = Chosen {
                     source,
                     revision,
                     backups: None,
                 };
-                if newest.is_none() || !self.args.moment.is_empty() {
+                if is_present || !self.args.moment.is_empty() {
                     return Ok(chosen);
                 }
                 rescued = Some(chosen);
                 break;
             }
-            newest.get_or_insert(history);
+            present = present.or(is_present.then_some(history));
         }
         // The same keys may have been deleted once more since an earlier run.
         match (self.in_backups(), rescued) {
@@ -89,7 +100,7 @@ impl Search<'_> {
                 tracing::info!("the backups are not used: {}", error.one_line());
                 Ok(rescued)
             }
-            (Err(error), _) => Err(match newest {
+            (Err(error), _) => Err(match present {
                 Some(history) => self.not_in_history(&history, error),
                 None => error,
             }),
@@ -97,9 +108,10 @@ impl Search<'_> {
     }
 
     fn history(&self, source: &Source) -> Result<History, CliError> {
-        read(source, |image| {
-            History::read(image, self.selection, self.storage_keys)
-        })
+        let keys = self
+            .kubernetes
+            .map_or_else(StorageKeys::default, |it| it.keys.clone());
+        read(source, |image| History::read(image, self.selection, &keys))
     }
 
     /// Returns the revision that the operator has named, or else the one before the deletion.
@@ -132,13 +144,16 @@ impl Search<'_> {
 
     fn in_backups(&self) -> Result<Chosen, CliError> {
         let backups = self.args.find(self.session)?;
-        let is_one_file =
-            !backups.is_directory && matches!(self.args.moment.at(), None | Some(At::Revision(_)));
+        let is_one_file = !backups.is_directory && needs_no_times(self.args);
         let mut moment = self.args.moment.clone();
         if is_one_file {
             moment = Default::default();
         } else if moment.is_empty() {
-            moment.before_delete = Some(self.selection.key_selector());
+            let namespace_exists = match (&self.selection.selected, self.kubernetes) {
+                (Selected::Namespace(name), Some(api)) => block_on(api.has_namespace(name))??,
+                _ => false,
+            };
+            moment.before_delete = Some(self.selection.key_selector(namespace_exists));
         }
         let source = selection::open(&backups, &moment, Purpose::Restore, self.output);
         let source = source.map_err(OpenError::into_cli_error)?;
@@ -183,10 +198,7 @@ impl Search<'_> {
         // A moment is built only from parts that were checked.
         let is_intact = self.skips_hash_check
             || source.moment.is_some()
-            || read(source, |image| {
-                let found = digest(&*source.file, image.digested_bytes()).ok();
-                Ok(found.is_some_and(|found| image.trailer() == Trailer::Digest(found)))
-            })?;
+            || read(source, |image| Ok(ends_with_own_digest(image)?))?;
         if is_intact {
             return Ok(());
         }

@@ -15,14 +15,15 @@ use prost::Message;
 
 use super::format::{StoredRevision, push_row};
 use super::{Position, Segment, SegmentError, Stop, Window};
-use crate::datadir::bolt::{BoltError, Bucket, Image, ReadAt, Trailer, WriteError, Writer};
+use crate::datadir::bolt::{BoltError, Bucket, Image, ReadAt, WriteError, Writer};
 use crate::datadir::schema::{BucketName, Lease, MetaKey, RevisionKey};
 use crate::snapshot::keys::KeyScan;
 use crate::snapshot::meta_bucket::find_bucket;
 use crate::snapshot::progress::SharedProgress;
 use crate::snapshot::status::{change_of, revision_of};
 use crate::snapshot::{
-    MetaBucket, RecordedHash, SnapshotError, current_revision, digest, hash_kv_compacted_at,
+    MetaBucket, RecordedHash, SnapshotError, current_revision, digest, ends_with_own_digest,
+    hash_kv_compacted_at,
 };
 
 /// The TTL of a lease that was gone before the follower could ask for it, in seconds.
@@ -100,13 +101,7 @@ impl<W: Write + Seek> History<W> {
         stop: Stop,
         sink: W,
     ) -> Result<Self, BuildError> {
-        let length = base.digested_bytes();
-        let found = digest(base.source(), length).map_err(|source| BoltError::Io {
-            offset: 0,
-            length,
-            source,
-        })?;
-        if base.trailer() != Trailer::Digest(found) {
+        if !ends_with_own_digest(base)? {
             return Err(BuildError::Digest);
         }
         let (buckets, revision) = (base.buckets()?, current_revision(base)?);

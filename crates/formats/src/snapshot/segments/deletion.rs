@@ -23,6 +23,7 @@ use crate::datadir::bolt::{Image, ReadAt};
 use crate::datadir::schema::{BucketName, KeyValueRef};
 use crate::snapshot::kubernetes_object::ObjectMetadata;
 use crate::snapshot::meta_bucket::find_bucket;
+use crate::snapshot::objects::{StorageKeys, is_in};
 use crate::snapshot::status::{change_of, revision_of};
 use crate::snapshot::{SnapshotError, current_revision};
 
@@ -32,6 +33,8 @@ pub struct KeySelector {
     prefix: String,
     /// How the key of the object may end, if the text names one.
     endings: Vec<String>,
+    /// The apiservers' prefix and a namespace, if the text stands for the objects in that.
+    namespace: Option<(String, String)>,
 }
 
 impl str::FromStr for KeySelector {
@@ -43,10 +46,8 @@ impl str::FromStr for KeySelector {
         if text.is_empty() || name == Some("") {
             return Err("expected a prefix of keys, such as /app/, or namespace/NAME");
         }
-        Ok(Self {
-            prefix: text.to_owned(),
-            endings: Vec::from_iter(name.map(|name| format!("/namespaces/{name}"))),
-        })
+        let ending = name.map(|name| format!("/namespaces/{name}"));
+        Ok(Self::new(text.to_owned(), Vec::from_iter(ending)))
     }
 }
 
@@ -58,10 +59,41 @@ impl fmt::Display for KeySelector {
 
 impl KeySelector {
     pub(in crate::snapshot) fn new(prefix: String, endings: Vec<String>) -> Self {
-        Self { prefix, endings }
+        Self {
+            prefix,
+            endings,
+            namespace: None,
+        }
+    }
+
+    pub(in crate::snapshot) fn objects_in(text: String, root: &str, namespace: &str) -> Self {
+        Self {
+            namespace: Some((root.to_owned(), namespace.to_owned())),
+            ..Self::new(text, Vec::new())
+        }
+    }
+
+    /// True if the key exists after this change, and its deletion would be a loss.
+    fn is_lasting(&self, is_removal: bool, change: &KeyValueRef<'_>) -> bool {
+        let is_marked =
+            || ObjectMetadata::parse(change.value).is_some_and(|it| it.is_being_deleted);
+        let is_managed = || {
+            let object = StorageKeys::default().open(change.key, change.value).ok();
+            object
+                .and_then(|it| it.summary())
+                .is_some_and(|it| it.is_managed())
+        };
+        let is_transient = change.lease != 0 || (self.namespace.is_some() && is_managed());
+        !is_removal && !is_transient && !is_marked()
     }
 
     fn matches(&self, key: &[u8]) -> bool {
+        if let Some((root, namespace)) = &self.namespace {
+            let path = key
+                .strip_prefix(root.as_bytes())
+                .map(String::from_utf8_lossy);
+            return path.is_some_and(|path| is_in(&path, namespace));
+        }
         let mut ends = self.endings.iter();
         key.starts_with(self.prefix.as_bytes()) || ends.any(|end| key.ends_with(end.as_bytes()))
     }
@@ -78,12 +110,6 @@ impl KeySelector {
         }
         name
     }
-}
-
-/// True if the key exists after this change, and its deletion would be a loss.
-fn is_lasting(is_removal: bool, change: &KeyValueRef<'_>) -> bool {
-    let is_marked = || ObjectMetadata::parse(change.value).is_some_and(|it| it.is_being_deleted);
-    !is_removal && change.lease == 0 && !is_marked()
 }
 
 /// A lasting key. Keys and folders are known by their hashes, so that each takes the same memory.
@@ -161,7 +187,10 @@ impl DeletionSearch {
                 continue;
             }
             let hash = self.hasher.hash_one(change.key);
-            if is_lasting(revision_of(&entry)?.is_tombstone, &change) {
+            if self
+                .selector
+                .is_lasting(revision_of(&entry)?.is_tombstone, &change)
+            {
                 keys.insert(hash, self.new_key(change.key, time));
             } else {
                 keys.remove(&hash);
@@ -211,7 +240,7 @@ impl DeletionSearch {
             return;
         }
         let hash = self.hasher.hash_one(change.key);
-        if !is_lasting(is_removal, change) {
+        if !self.selector.is_lasting(is_removal, change) {
             // A key that only gets a lease is still there.
             let gone = self.keys.remove(&hash).filter(|_| change.lease == 0);
             gone.into_iter().for_each(|key| self.note_deleted(key));

@@ -10,10 +10,11 @@ use std::io;
 
 use zeroize::Zeroizing;
 
-use super::{Selected, Selection, StorageKeys};
+use super::{Selected, Selection};
 use crate::datadir::bolt::{Image, ReadAt};
 use crate::datadir::schema::{BucketName, KeyValueRef};
 use crate::snapshot::meta_bucket::find_bucket;
+use crate::snapshot::objects::StorageKeys;
 use crate::snapshot::status::{change_of, revision_of};
 use crate::snapshot::{MetaBucket, SnapshotError, current_revision};
 

@@ -7,6 +7,7 @@ use std::fmt;
 
 use etcdha_model::kubernetes::ApiResource;
 
+use crate::snapshot::objects::is_in;
 use crate::snapshot::segments::KeySelector;
 
 /// What the operator has named.
@@ -89,16 +90,22 @@ impl Selection {
         self.names(key) || self.object_path(key).is_some_and(is_related)
     }
 
-    /// Returns what the search through the backups looks for.
-    pub fn key_selector(&self) -> KeySelector {
-        let root = self.root.as_deref().unwrap_or_default();
+    /// Returns what the search through the backups looks for. Of a namespace that was not deleted
+    /// itself, that is its objects.
+    pub fn key_selector(&self, namespace_exists: bool) -> KeySelector {
+        let (text, root) = (self.to_string(), self.root.as_deref().unwrap_or_default());
         let paths = match &self.selected {
             Selected::Prefix(_) => Vec::new(),
+            Selected::Namespace(name) if namespace_exists => {
+                return KeySelector::objects_in(text, root, name);
+            }
             Selected::Namespace(name) => vec![format!("namespaces/{name}")],
             Selected::Object { .. } => self.object_paths(),
         };
-        let keys = paths.iter().map(|path| format!("{root}{path}"));
-        KeySelector::new(self.to_string(), keys.collect())
+        KeySelector::new(
+            text,
+            paths.iter().map(|path| format!("{root}{path}")).collect(),
+        )
     }
 
     /// Returns where the selected object may be. A group below `k8s.io` need not be built in.
@@ -129,11 +136,4 @@ impl Selection {
         };
         directories.map(path).collect()
     }
-}
-
-fn is_in(path: &str, namespace: &str) -> bool {
-    let mut parts = path.rsplit('/').skip(1);
-    parts.next() == Some(namespace)
-        // Otherwise the part before the name was the resource, which follows its group or the root.
-        && parts.next().is_some_and(|resource| !resource.contains('.'))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use etcdha_formats::snapshot::undelete::ObjectSummary;
+use etcdha_formats::snapshot::objects::ObjectSummary;
 use etcdha_inventory::undeleting::Objects;
 use etcdha_model::kubernetes::ObjectId;
 use etcdha_steps::{Finish, ObjectWrite};
@@ -98,9 +98,13 @@ pub(super) fn rank(object: &ObjectSummary) -> usize {
     }
 }
 
-pub(super) fn expectation(object: &ObjectSummary, write: &ObjectWrite) -> Option<Expectation> {
+pub(super) fn expectation(
+    object: &ObjectSummary,
+    write: &ObjectWrite,
+    must_be_bound: bool,
+) -> Option<Expectation> {
     let ready_pods = ready_pods(&object.details);
-    (ready_pods > 0 || write.volume.is_some()).then(|| Expectation {
+    (ready_pods > 0 || must_be_bound).then(|| Expectation {
         id: write.id.clone(),
         path: write.path.clone(),
         ready_pods,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use etcdha_formats::snapshot::undelete::ObjectSummary;
+use etcdha_formats::snapshot::objects::ObjectSummary;
 use etcdha_inventory::undeleting::{EarlierObject, Objects};
 use etcdha_model::kubernetes::ObjectId;
 use etcdha_model::some_of;
@@ -181,6 +181,12 @@ impl Deciding<'_> {
                 if live.is_unfinished || self.kinds.replaces_default(id) {
                     return Some(write);
                 }
+                // An earlier run may have created it, and have seen that it does not work.
+                let is_bound = summary.id.is("", "PersistentVolumeClaim")
+                    && summary.details["status"]["phase"] == "Bound";
+                self.planned
+                    .expectations
+                    .extend(kinds::expectation(summary, &write, is_bound));
                 self.keep_or_replace(object, replacement);
             }
             None if self.kinds.is_left_out(summary, self.notes) => {}
@@ -239,9 +245,11 @@ impl Deciding<'_> {
         finish.is_last |= is_unfinished;
         finish.adds_owners |= is_unfinished && !write.owners.is_empty();
         write.finish = (finish != Finish::default()).then_some(finish);
-        self.planned
-            .expectations
-            .extend(kinds::expectation(summary, &write));
+        self.planned.expectations.extend(kinds::expectation(
+            summary,
+            &write,
+            write.volume.is_some(),
+        ));
         if id.is("", "Namespace") && self.facts.is_doomed(id) {
             let waiting = ObjectOperation::AwaitRemoval(self.request.wait_seconds);
             self.writes.push((waiting, 0, write.clone()));

@@ -1,4 +1,4 @@
-use etcdha_formats::snapshot::undelete::{ObjectSummary, Owner, Unreadable};
+use etcdha_formats::snapshot::objects::{ObjectSummary, Owner, Unreadable};
 use etcdha_inventory::undeleting::{EarlierObject, LiveObject};
 use etcdha_model::kubernetes::ApiResource;
 use etcdha_steps::ObjectOperation;
@@ -189,4 +189,21 @@ fn a_claim_without_its_volume_counts_as_a_loss() {
     assert_eq!(planned(&facts).lost, 0);
     facts.earlier[1].summary.details = json!({"spec": {"volumeName": "gone"}});
     assert_eq!(planned(&facts).lost, 1);
+}
+
+#[test]
+fn a_workload_that_exists_must_be_ready_too() {
+    let mut facts = facts(&[("apps/v1", "StatefulSet", "")]);
+    facts.earlier[1].summary.details = json!({"status": {"readyReplicas": 2}});
+    let first = planned(&facts);
+    simulate(&mut facts, &first, usize::MAX);
+    let [expected] = &planned(&facts).expectations[..] else {
+        panic!("the second run checks nothing");
+    };
+    let with = |replicas| json!({"spec": {"replicas": replicas}, "status": {"readyReplicas": 1}});
+    assert_eq!(
+        expected.unmet(&with(3)).unwrap(),
+        "1 of its 2 pods are ready"
+    );
+    assert_eq!(expected.unmet(&with(1)), None);
 }

@@ -3,7 +3,7 @@
 //! Built-in kinds are protobuf, of which only the fields in `tables.rs` are understood. Custom resources
 //! are JSON.
 
-use etcdha_model::kubernetes::ObjectId;
+use etcdha_model::kubernetes::{ObjectBody, ObjectId};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -19,12 +19,6 @@ pub struct StoredObject {
     view: Value,
     protobuf: Option<(Envelope, Fields)>,
     was_encrypted: bool,
-}
-
-/// The body of a request.
-pub enum Encoded {
-    Protobuf(Vec<u8>),
-    Json(String),
 }
 
 /// This is `runtime.Unknown` of k8s.io/apimachinery.
@@ -83,7 +77,7 @@ impl ObjectSummary {
     }
 
     /// True if it comes and goes without anybody's asking.
-    pub(super) fn is_managed(&self) -> bool {
+    pub(in crate::snapshot) fn is_managed(&self) -> bool {
         self.is_derived
             || self.controller().is_some()
             || self.id.is("", "Endpoints")
@@ -176,17 +170,17 @@ impl StoredObject {
     }
 
     /// Applies merge patches in turn. It is `None` if one names a field that is not understood.
-    pub fn patched(&self, patches: &[&Value]) -> Option<Encoded> {
+    pub fn patched(&self, patches: &[&Value]) -> Option<ObjectBody> {
         let Some((envelope, fields)) = &self.protobuf else {
             let mut object = self.view.clone();
             patches.iter().for_each(|it| patch_json(&mut object, it));
-            return Some(Encoded::Json(object.to_string()));
+            return Some(ObjectBody::Json(object.to_string()));
         };
         let mut envelope = envelope.clone();
         for patch in patches {
             envelope.object = patch_protobuf(&envelope.object, fields, patch.as_object()?)?;
         }
         let bytes = [PROTOBUF_PREFIX, &envelope.encode_to_vec()].concat();
-        Some(Encoded::Protobuf(bytes))
+        Some(ObjectBody::Protobuf(bytes))
     }
 }
