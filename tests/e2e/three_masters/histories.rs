@@ -60,7 +60,10 @@ fn a_deleted_namespace_and_an_emptied_cluster_come_back_from_the_masters_own_dis
         Ok(())
     })
     .unwrap();
-    assert_has(&etcdha(masters, 0, &command), "Data: this cluster's own");
+    let said = masters.run_expecting(0, &words(&command));
+    assert_has(&said.stdout, "this cluster's own");
+    let first_lines = Vec::from_iter(said.stderr.lines().take(3)).join(" ");
+    assert_has(&first_lines, "bring back only");
     kubectl("create configmap stock --namespace=shop").unwrap();
     kubectl("get configmap prices --namespace=shop").unwrap();
 

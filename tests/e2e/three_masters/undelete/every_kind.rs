@@ -7,11 +7,13 @@ use etcdha_testbed::kubernetes::Installer;
 use etcdha_testbed::wait;
 use serde_json::{Value, json};
 
-use super::{assert_widget_is_whole, compact, create, create_shop, define_widgets, get, kubectl};
+use super::{
+    assert_widget_is_whole, compact, create, create_shop, define_widgets, etcdctl, get, kubectl,
+};
 use crate::guide::words;
 use crate::kubernetes::masters::Masters;
 use crate::takeover::fixture::{assert_has, etcdha};
-use crate::three_masters::bare::bare;
+use crate::three_masters::bare::{bare, declare};
 use crate::three_masters::upgrade::{declare_new, old_cluster};
 
 const UNDELETE: &str = "restore --only namespace/shop --yes";
@@ -128,11 +130,41 @@ fn assert_is_back(masters: &Masters, before: &Objects) {
     assert_eq!(get(masters, "pvc/x")["status"]["phase"], "Bound");
 }
 
+/// These are the providers that etcdha does not set up itself.
+fn encrypt_with_aes(masters: &Masters) {
+    let rule = |resource: &str, provider: &str| {
+        let keys = json!({"keys": [{"name": "key1", "secret": "A".repeat(32)}]});
+        json!({"resources": [resource], "providers": [{provider: keys}]})
+    };
+    let config = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+        "resources": [rule("secrets", "aescbc"), rule("serviceaccounts", "aesgcm")]});
+    let path = "/etc/kubernetes/pki/encryption.yaml";
+    masters
+        .operator()
+        .write("encryption.yaml", &config.to_string())
+        .unwrap();
+    let settings = format!(
+        "apiserver:\n  extraArgs: [{{name: encryption-provider-config, value: {path}}}]\n  \
+         files: [{{path: {path}, from: encryption.yaml}}]\n"
+    );
+    declare(masters, &["m1"], &settings);
+}
+
 #[test]
 fn all_come_back_despite_kills_and_the_plan_names_what_can_not() {
     let masters = &bare(&["m1"]);
+    encrypt_with_aes(masters);
     etcdha(masters, 0, "apply --yes");
     fill_shop(masters);
+    for (key, provider) in [
+        ("secrets/shop/x", "aescbc"),
+        ("serviceaccounts/shop/x", "aesgcm"),
+    ] {
+        assert_has(
+            &etcdctl(masters, &["get", &format!("/registry/{key}")]),
+            provider,
+        );
+    }
     let before = &objects(masters);
     kubectl(masters, "delete namespace shop");
     println!(
@@ -241,7 +273,8 @@ fn what_has_changed_meanwhile(masters: &Masters) {
     assert_ne!(service["clusterIP"], address);
     assert_eq!(service["ports"][0]["nodePort"], 30080);
     define_widgets(masters);
-    etcdha(masters, 0, UNDELETE);
+    let said = etcdha(masters, 5, &format!("{UNDELETE} --wait 2s"));
+    assert_has(&said, "PersistentVolumeClaim shop/x: it is not bound");
     assert_eq!(get(masters, "widget/w")["status"]["state"], "built");
 }
 

@@ -1,6 +1,7 @@
 //! `restore --only` on Kubernetes.
 
 mod every_kind;
+mod stock;
 mod workload;
 
 use serde_json::Value;
