@@ -186,11 +186,11 @@ impl CommonArgs {
 /// After a wrong deletion, --only brings back a namespace, an object or a prefix of keys, and stops
 /// nothing. It saves etcd's own history first and looks there, so it needs no backup if it is run soon.
 ///
-/// Otherwise it reads every host first. If hosts have lost files such as certificates or manifests, but not
-/// their data, it only puts those files back. If etcd has lost its quorum, it recovers the writes
-/// that are left on the disks, as `etcdha recover` does. Only if the backup has more does it restore
-/// that. If the hosts are bare, it rebuilds them from the files in the backup; Kubernetes' workers
-/// keep their pods. The backup also has the cluster file, if you have none.
+/// Without --only, it reads every host first. If hosts have lost files such as certificates or
+/// manifests, but not their data, it only puts those files back. If etcd has lost its quorum, it
+/// recovers the writes that are left on the disks, as `etcdha recover` does. Only if the backup has
+/// more does it restore that. If the hosts are bare, it rebuilds them from the files in the backup;
+/// Kubernetes' workers keep their pods. The backup also has the cluster file, if you have none.
 ///
 /// A snapshot from etcdctl has no files. The rebuild then reads the cluster's settings from its data,
 /// and takes the keys from --files-from, or from /etc/kubernetes/pki on the first new host.
