@@ -6,6 +6,7 @@
 
 use etcdha_host::http::request::HttpRequest;
 use etcdha_model::KubernetesVersion;
+use futures_util::future::join_all;
 use serde::Deserialize;
 
 use super::access::ApiAccess;
@@ -68,11 +69,11 @@ async fn check_readiness(access: &ApiAccess, repeat: Repeat) -> Result<(), NotRe
 }
 
 async fn check_paths(access: &ApiAccess, paths: &[&str], repeat: Repeat) -> Result<(), NotReady> {
-    for target in paths {
+    let requests = paths
+        .iter()
+        .map(|target| access.send_repeating(HttpRequest::get(target), repeat));
+    for (target, answer) in paths.iter().zip(join_all(requests).await) {
         let path = target.split('?').next().unwrap_or(target);
-        let answer = access
-            .send_repeating(HttpRequest::get(target), repeat)
-            .await;
         let answer = answer.map_err(|error| NotReady {
             status: None,
             why: error.to_string(),
