@@ -226,6 +226,8 @@ fn a_master_that_dies_halfway_is_removed_and_the_upgrade_finished() {
 
     reinstall_all(masters, &["m3"]);
     edit(masters, "etcdha.yaml", "ssh: m3, state: absent", "ssh: m3");
-    etcdha(masters, 0, "apply --yes --bring-back m3");
+    let joined = etcdha(masters, 0, "apply --yes --bring-back m3");
+    assert_has(&joined, "m3 joins with the kubelet");
+    etcdha(masters, 0, "apply --yes");
     assert_upgraded(masters, &NODES[..3]);
 }

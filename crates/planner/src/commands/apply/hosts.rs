@@ -52,7 +52,27 @@ pub fn check(
     }
     let mut warnings = check_leaving(observed, checks, Servers::Declared)?;
     warnings.extend(still_used::single_holder_warning(facts, checks));
+    let declared = request.spec.kubernetes.version.as_ref();
+    warnings.extend(
+        facts
+            .new_nodes()
+            .filter_map(|node| old_kubelet_warning(checks, node, declared?)),
+    );
     Ok(warnings)
+}
+
+/// Kubernetes allows that, but no run both lets a node join and upgrades it.
+fn old_kubelet_warning(
+    checks: &NodeChecks,
+    node: &NodeFacts,
+    declared: &KubernetesVersion,
+) -> Option<String> {
+    let name = &node.member.name;
+    let [_, kubelet] = checks.programs.get(name)?;
+    let kubelet = kubelet.as_ref().filter(|it| *it < declared)?;
+    Some(format!(
+        "{name} joins with the kubelet {kubelet}, and the file has {declared}. Run this again to upgrade it."
+    ))
 }
 
 /// Like [`check`], for the absent nodes alone.
