@@ -31,8 +31,9 @@ fn a_list_grows_and_openssl_honours_it() {
     let other = cert("m2", "server");
 
     let args = format!("certs revoke {first} --reason keyCompromise --pem pki/ca.crl.pem");
-    let dry = expect(0, sandbox.run(&format!("{args} --dry-run")));
-    assert!(dry.stdout.contains("with list 1 in"), "{}", dry.stdout);
+    // The table wraps this line, at a place that depends on the length of the serial number.
+    let plan = expect(0, sandbox.run(&format!("{args} --dry-run -o json"))).stdout;
+    assert!(plan.contains("with list 1 in"), "{plan}");
     assert!(!sandbox.path().join("pki/etcd/ca.crl").exists());
     expect(2, sandbox.run(&args));
     let run = expect(5, sandbox.run(&format!("{args} --yes")));
