@@ -135,7 +135,11 @@ fn save_history(
     output: &Output,
 ) -> Result<Histories, CliError> {
     let (source, replaces) = (&args.common.source, args.undelete.replace);
-    if !replaces && !moment::searches_history(source) {
+    if !moment::searches_history(source) {
+        // Nothing is removed then, because the operator may have named an earlier run's snapshot.
+        if replaces {
+            rescue::save(spec, access, session, output)?;
+        }
         return Ok(Histories::default());
     }
     let new = match rescue::save(spec, access, session, output) {

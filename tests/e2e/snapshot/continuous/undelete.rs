@@ -86,6 +86,15 @@ async fn from_the_history(release: EtcdRelease) {
     assert_has(&said, "~ /k/1: 5 B -> ");
     assert!(!said.contains("swordfish") && !said.contains("newer"));
     assert_ne!(keys(client).await, expected);
+    let saved = said
+        .split("is saved in ")
+        .nth(1)
+        .unwrap()
+        .split(". ")
+        .next()
+        .unwrap();
+    restore(backup, server, 0, &format!("{saved} --only /k/1 --replace"));
+    assert_eq!(keys(client).await, expected);
     assert_has(
         &restore(backup, server, 3, "--only /never/"),
         "[deletion-not-found]",
