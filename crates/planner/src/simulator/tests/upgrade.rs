@@ -129,7 +129,16 @@ fn run(observed: &mut ApplyFacts, limit: usize) -> Result<Plan, Refusal> {
 }
 
 fn assert_apiservers_leave_first(steps: &[Step]) {
-    for [before, step] in steps.array_windows() {
+    let is_handover = |step: &Step| matches!(step.action, Action::MoveLeader(_));
+    for [step, next] in steps.array_windows() {
+        let leaves = matches!(next.action, Action::LeaveService(_));
+        assert!(
+            !(is_handover(step) && leaves),
+            "the leader hands over while pods use its apiserver"
+        );
+    }
+    let others = Vec::from_iter(steps.iter().filter(|step| !is_handover(step)));
+    for [before, step] in others.array_windows() {
         let stops_apiserver = match &step.action {
             Action::ChangeComponent(change) => matches!(change.serves, Some(Serves::Apiserver(_))),
             Action::RestartMember(_) => true,
