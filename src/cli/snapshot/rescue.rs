@@ -101,7 +101,7 @@ pub(in crate::cli) fn list(
                         .path()
                         .is_some_and(|it| it.starts_with(&directory)) => {}
                 Some(new) if contains(&new.record, &record) => {
-                    files::remove_tree(directory.as_path())?
+                    files::remove_tree(directory.as_path())?;
                 }
                 _ => earlier.push((record.revision, stored.location)),
             }
