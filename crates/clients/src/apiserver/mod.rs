@@ -19,7 +19,6 @@ mod key_users;
 mod kube_proxy;
 mod kubeadm_config;
 mod kubeconfig;
-mod lease;
 mod live_pods;
 mod node_list;
 mod nodes;
@@ -55,7 +54,6 @@ pub use key_users::{MountedToken, daemon_set_images, has_seen_stale_tokens, moun
 pub use kube_proxy::{KubeProxy, sync_in_metrics, sync_with_log};
 pub use kubeadm_config::KubeadmConfigMap;
 pub use kubeconfig::Kubeconfig;
-pub use lease::Lease;
 pub use live_pods::{
     LivePod, evict, live_pods, pods_in_namespace, pods_older_than_root_ca, pods_on_node,
 };

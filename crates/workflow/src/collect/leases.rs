@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use etcdha_clients::apiserver::Lease;
 use etcdha_clients::etcd::{ClusterAccess, Connection};
+use etcdha_formats::snapshot::objects::Lease;
 use etcdha_host::node::Node;
 use etcdha_inventory::{Fact, HeldLease, Inventory, LeaseRow, Part};
 use etcdha_model::ClientUrl;

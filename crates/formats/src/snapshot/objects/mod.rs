@@ -1,6 +1,7 @@
 //! Reads, decrypts and patches the objects that an apiserver has stored in etcd.
 
 mod decrypt;
+mod lease;
 mod object;
 mod patch;
 mod tables;
@@ -8,6 +9,7 @@ mod tables;
 mod tests;
 
 pub use decrypt::{StorageKeys, Unreadable};
+pub use lease::Lease;
 pub use object::{ObjectSummary, Owner, StoredObject};
 
 /// True if the object with this key is in a namespace. `path` is the key without the apiserver's prefix.

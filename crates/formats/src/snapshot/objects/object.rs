@@ -23,19 +23,19 @@ pub struct StoredObject {
 
 /// This is `runtime.Unknown` of k8s.io/apimachinery.
 #[derive(Clone, PartialEq, Message)]
-struct Envelope {
+pub(super) struct Envelope {
     #[prost(message, required, tag = "1")]
-    of_type: TypeMeta,
+    pub(super) of_type: TypeMeta,
     #[prost(bytes = "vec", tag = "2")]
-    object: Vec<u8>,
+    pub(super) object: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct TypeMeta {
+pub(super) struct TypeMeta {
     #[prost(string, tag = "1")]
-    api_version: String,
+    pub(super) api_version: String,
     #[prost(string, tag = "2")]
-    kind: String,
+    pub(super) kind: String,
 }
 
 /// An entry of `metadata.ownerReferences`.

@@ -14,11 +14,9 @@ use jiff::Timestamp;
 use prost::Message;
 use serde::Deserialize;
 
-/// The prefix of an apiserver's protobuf encoding.
-const MAGIC: &[u8] = b"k8s\0";
-
-/// The prefix of a value that is encrypted at rest.
-const ENCRYPTED: &[u8] = b"k8s:enc:";
+use super::object::Envelope;
+use crate::snapshot::encrypted_values::ENCRYPTED;
+use crate::snapshot::kubernetes_object::PROTOBUF_PREFIX;
 
 /// The annotation that holds a lease if there is no Lease object.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
@@ -43,22 +41,6 @@ pub enum LeaseError {
     /// It is not a stored Lease.
     #[error("it is not a Lease as kube-apiserver stores it")]
     Unreadable,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct TypeMeta {
-    #[prost(string, tag = "1")]
-    api_version: String,
-    #[prost(string, tag = "2")]
-    kind: String,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Unknown {
-    #[prost(message, optional, tag = "1")]
-    type_meta: Option<TypeMeta>,
-    #[prost(bytes = "vec", tag = "2")]
-    raw: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -140,7 +122,7 @@ impl Lease {
         if value.starts_with(ENCRYPTED) {
             return Err(LeaseError::Encrypted);
         }
-        match value.strip_prefix(MAGIC) {
+        match value.strip_prefix(PROTOBUF_PREFIX) {
             Some(message) => Self::of_protobuf(message),
             None => Self::of_json(value),
         }
@@ -148,16 +130,16 @@ impl Lease {
     }
 
     fn of_protobuf(message: &[u8]) -> Option<Self> {
-        let unknown = Unknown::decode(message).ok()?;
-        match unknown.type_meta?.kind.as_str() {
+        let envelope = Envelope::decode(message).ok()?;
+        match envelope.of_type.kind.as_str() {
             "Lease" => {}
             "Endpoints" | "ConfigMap" => {
-                let object = StoredObject::decode(unknown.raw.as_slice()).ok()?;
+                let object = StoredObject::decode(envelope.object.as_slice()).ok()?;
                 return Self::of_annotations(&object.metadata?.annotations);
             }
             _ => return None,
         }
-        let spec = StoredLease::decode(unknown.raw.as_slice()).ok()?.spec?;
+        let spec = StoredLease::decode(envelope.object.as_slice()).ok()?.spec?;
         let renewed = spec.renew_time;
         Some(Self {
             holder: spec.holder_identity.unwrap_or_default(),
@@ -202,6 +184,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::snapshot::objects::object::TypeMeta;
 
     fn stored() -> Vec<u8> {
         let spec = LeaseSpec {
@@ -216,15 +199,13 @@ mod tests {
         stored_as("coordination.k8s.io/v1", "Lease", lease.encode_to_vec())
     }
 
-    fn stored_as(api_version: &str, kind: &str, raw: Vec<u8>) -> Vec<u8> {
-        let unknown = Unknown {
-            type_meta: Some(TypeMeta {
-                api_version: api_version.into(),
-                kind: kind.into(),
-            }),
-            raw,
+    fn stored_as(api_version: &str, kind: &str, object: Vec<u8>) -> Vec<u8> {
+        let of_type = TypeMeta {
+            api_version: api_version.into(),
+            kind: kind.into(),
         };
-        [MAGIC, &unknown.encode_to_vec()].concat()
+        let envelope = Envelope { of_type, object };
+        [PROTOBUF_PREFIX, &envelope.encode_to_vec()].concat()
     }
 
     #[test]
