@@ -9,13 +9,11 @@ use serde::Deserialize;
 
 pub(super) const PROTOBUF_PREFIX: &[u8] = b"k8s\0";
 
-/// The fields of an object's metadata that say which object it is, and whether it is being deleted.
+/// The fields of an object's metadata that say which object it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ObjectMetadata {
     pub(super) uid: String,
     pub(super) created_at: Option<Timestamp>,
-    /// True if its deletion has begun, and waits for finalizers or for a grace period.
-    pub(super) is_being_deleted: bool,
 }
 
 impl ObjectMetadata {
@@ -34,7 +32,6 @@ impl ObjectMetadata {
         Some(Self {
             uid: metadata.uid,
             created_at: created.and_then(|time| Timestamp::from_second(time.seconds).ok()),
-            is_being_deleted: metadata.deletion_timestamp.is_some(),
         })
     }
 
@@ -43,7 +40,6 @@ impl ObjectMetadata {
         Some(Self {
             uid: metadata.uid,
             created_at: metadata.creation_timestamp,
-            is_being_deleted: metadata.deletion_timestamp.is_some(),
         })
     }
 }
@@ -66,8 +62,6 @@ struct Metadata {
     uid: String,
     #[prost(message, optional, tag = "8")]
     creation_timestamp: Option<Time>,
-    #[prost(message, optional, tag = "9")]
-    deletion_timestamp: Option<Time>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -86,7 +80,6 @@ struct JsonObject {
 struct JsonMetadata {
     uid: String,
     creation_timestamp: Option<Timestamp>,
-    deletion_timestamp: Option<Timestamp>,
 }
 
 #[cfg(test)]
@@ -104,7 +97,6 @@ mod tests {
         let expected = Some(ObjectMetadata {
             uid: "u1".to_owned(),
             created_at: Timestamp::from_second(60).ok(),
-            is_being_deleted: true,
         });
         assert_eq!(ObjectMetadata::parse(protobuf), expected);
         assert_eq!(ObjectMetadata::parse(json), expected);

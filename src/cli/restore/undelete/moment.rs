@@ -107,10 +107,13 @@ impl Search<'_> {
         }
     }
 
+    fn storage_keys(&self) -> StorageKeys {
+        self.kubernetes
+            .map_or_else(StorageKeys::default, |it| it.keys.clone())
+    }
+
     fn history(&self, source: &Source) -> Result<History, CliError> {
-        let keys = self
-            .kubernetes
-            .map_or_else(StorageKeys::default, |it| it.keys.clone());
+        let keys = self.storage_keys();
         read(source, |image| History::read(image, self.selection, &keys))
     }
 
@@ -153,7 +156,8 @@ impl Search<'_> {
                 (Selected::Namespace(name), Some(api)) => block_on(api.has_namespace(name))??,
                 _ => false,
             };
-            moment.before_delete = Some(self.selection.key_selector(namespace_exists));
+            let selector = self.selection.key_selector(namespace_exists);
+            moment.before_delete = Some(selector.decrypting(self.storage_keys()));
         }
         let source = selection::open(&backups, &moment, Purpose::Restore, self.output);
         let source = source.map_err(OpenError::into_cli_error)?;

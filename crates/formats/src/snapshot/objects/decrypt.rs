@@ -18,7 +18,7 @@ use crate::snapshot::encrypted_values::{ENCRYPTED, encryption_key_of};
 type Secret = Zeroizing<Vec<u8>>;
 
 /// The keys of some encryption configurations. Two of them may have the same name.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct StorageKeys(Vec<(String, Secret)>);
 
 impl fmt::Debug for StorageKeys {

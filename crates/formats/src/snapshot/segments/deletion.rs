@@ -21,7 +21,6 @@ use jiff::Timestamp;
 use super::{Moment, Segment, SegmentError};
 use crate::datadir::bolt::{Image, ReadAt};
 use crate::datadir::schema::{BucketName, KeyValueRef};
-use crate::snapshot::kubernetes_object::ObjectMetadata;
 use crate::snapshot::meta_bucket::find_bucket;
 use crate::snapshot::objects::{StorageKeys, is_in};
 use crate::snapshot::status::{change_of, revision_of};
@@ -35,6 +34,7 @@ pub struct KeySelector {
     endings: Vec<String>,
     /// The apiservers' prefix and a namespace, if the text stands for the objects in that.
     namespace: Option<(String, String)>,
+    storage_keys: StorageKeys,
 }
 
 impl str::FromStr for KeySelector {
@@ -63,6 +63,7 @@ impl KeySelector {
             prefix,
             endings,
             namespace: None,
+            storage_keys: StorageKeys::default(),
         }
     }
 
@@ -73,18 +74,26 @@ impl KeySelector {
         }
     }
 
+    /// Lets the search see the owners and the marks of encrypted objects.
+    #[must_use]
+    pub fn decrypting(self, storage_keys: StorageKeys) -> Self {
+        Self {
+            storage_keys,
+            ..self
+        }
+    }
+
     /// True if the key exists after this change, and its deletion would be a loss.
     fn is_lasting(&self, is_removal: bool, change: &KeyValueRef<'_>) -> bool {
-        let is_marked =
-            || ObjectMetadata::parse(change.value).is_some_and(|it| it.is_being_deleted);
-        let is_managed = || {
-            let object = StorageKeys::default().open(change.key, change.value).ok();
-            object
-                .and_then(|it| it.summary())
-                .is_some_and(|it| it.is_managed())
+        let object = || {
+            let opened = self.storage_keys.open(change.key, change.value);
+            opened.ok()?.summary()
         };
-        let is_transient = change.lease != 0 || (self.namespace.is_some() && is_managed());
-        !is_removal && !is_transient && !is_marked()
+        !is_removal
+            && change.lease == 0
+            && !object().is_some_and(|object| {
+                object.is_being_deleted || (self.namespace.is_some() && object.is_managed())
+            })
     }
 
     fn matches(&self, key: &[u8]) -> bool {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
 
+use aws_lc_rs::aead;
 use proptest::prelude::*;
 use prost::Message;
 
@@ -12,7 +13,8 @@ use crate::datadir::schema::{KeyValue, RevisionKey};
 use crate::snapshot::packing::unpack;
 use crate::snapshot::segments::{Changes, Position, SegmentWriter, Window};
 
-const MARKED: &str = r#"{"metadata": {"uid": "u", "deletionTimestamp": "2026-02-03T04:05:06Z"}}"#;
+const MARKED: &str = r#"{"kind": "Namespace",
+    "metadata": {"uid": "u", "deletionTimestamp": "2026-02-03T04:05:06Z"}}"#;
 
 /// The revision of the first snapshot.
 const BASE: i64 = 1000;
@@ -116,6 +118,35 @@ fn a_namespace_is_lost_from_its_mark_on_however_long_its_removal_takes() {
     assert_eq!(unusual(&search("namespace/shop", &base, &writes)), [(2, 1)]);
     assert_eq!(unusual(&search("ns/shop", &base, &writes[..3])), [(2, 1)]);
     assert_eq!(unusual(&search("ns/shop", &base, &writes[..2])), []);
+}
+
+#[test]
+fn the_mark_and_the_owner_of_an_encrypted_object_are_seen() {
+    let secret = [7; 32];
+    let mut keys = StorageKeys::default();
+    keys.add("aesgcm:v1:key1".to_owned(), secret.to_vec().into());
+    let selector = KeySelector::objects_in(String::new(), "/registry/", "shop").decrypting(keys);
+    let is_lasting = |metadata: &str| {
+        let (key, nonce) = (b"/registry/secrets/shop/db", [1; 12]);
+        let object = format!(r#"{{"kind": "Secret", "metadata": {{"uid": "u"{metadata}}}}}"#);
+        let mut sealed = object.into_bytes();
+        aead::LessSafeKey::new(aead::UnboundKey::new(&aead::AES_256_GCM, &secret).unwrap())
+            .seal_in_place_append_tag(aead::Nonce::from(&nonce), aead::Aad::from(key), &mut sealed)
+            .unwrap();
+        let row = KeyValue {
+            key: key.to_vec(),
+            value: [&b"k8s:enc:aesgcm:v1:key1:"[..], &nonce, &sealed].concat(),
+            ..KeyValue::default()
+        };
+        selector.is_lasting(false, &KeyValueRef::parse(&row.encode_to_vec()).unwrap())
+    };
+    assert!(is_lasting(""));
+    assert!(!is_lasting(
+        r#", "deletionTimestamp": "2026-02-03T04:05:06Z""#
+    ));
+    assert!(!is_lasting(
+        r#", "ownerReferences": [{"controller": true}]"#
+    ));
 }
 
 #[test]
