@@ -60,7 +60,33 @@ pub(in crate::cli) fn save(
     Ok(saved)
 }
 
-/// Lists the cluster's snapshots. It removes those that are too old, or that `new` contains.
+/// Returns the directory of each snapshot, with the millisecond at which it was begun.
+fn directories(session: &Session) -> Result<Vec<(i64, PathBuf)>, CliError> {
+    let root = root(session)?;
+    let names = files::list(root.as_path())?.into_iter();
+    Ok(Vec::from_iter(names.filter_map(|name| {
+        Some((name.parse().ok()?, root.join(name)))
+    })))
+}
+
+/// Removes the snapshots that are too old, except one that the operator has named.
+pub(in crate::cli) fn remove_expired(args: &SourceArgs, session: &Session) -> Result<(), CliError> {
+    let named = args.path().and_then(|path| path.canonicalize().ok());
+    for (begun, directory) in directories(session)? {
+        let is_named = |named: &PathBuf| {
+            directory
+                .canonicalize()
+                .is_ok_and(|it| named.starts_with(it))
+        };
+        let age = Timestamp::now().as_millisecond().saturating_sub(begun);
+        if age > KEPT_MILLISECONDS && !named.as_ref().is_some_and(is_named) {
+            files::remove_tree(directory)?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists the cluster's snapshots. It removes those that `new` contains.
 pub(in crate::cli) fn list(
     new: Option<Saved>,
     access: &ClusterAccess,
@@ -77,15 +103,8 @@ pub(in crate::cli) fn list(
                 .to_string()
         }
     };
-    let (root, mut earlier) = (root(session)?, Vec::new());
-    for name in files::list(root.as_path())? {
-        let (Ok(begun), directory) = (name.parse(), root.join(name)) else {
-            continue;
-        };
-        if Timestamp::now().as_millisecond().saturating_sub(begun) > KEPT_MILLISECONDS {
-            files::remove_tree(directory)?;
-            continue;
-        }
+    let mut earlier = Vec::new();
+    for (_, directory) in directories(session)? {
         let listing = args
             .for_location(&directory.clone().into())
             .find(session)?

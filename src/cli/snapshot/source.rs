@@ -1,6 +1,6 @@
 //! Flags and code for opening a snapshot, shared by all commands that read one.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_backup::source::{Source, SourceError, SourceProgress, SourceRequest};
@@ -69,6 +69,11 @@ impl SourceArgs {
 
     pub(in crate::cli) fn has_location(&self) -> bool {
         self.file.is_some()
+    }
+
+    /// Returns the named file or directory, unless that is in a store.
+    pub(in crate::cli) fn path(&self) -> Option<&Path> {
+        self.file.as_ref()?.path()
     }
 
     /// Returns the same key and store for the newest backup in another place.

@@ -135,8 +135,9 @@ fn save_history(
     output: &Output,
 ) -> Result<Histories, CliError> {
     let (source, replaces) = (&args.common.source, args.undelete.replace);
+    rescue::remove_expired(source, session)?;
     if !moment::searches_history(source) {
-        // Nothing is removed then, because the operator may have named an earlier run's snapshot.
+        // Nothing else is removed then, because the operator may have named an earlier run's snapshot.
         if replaces {
             rescue::save(spec, access, session, output)?;
         }

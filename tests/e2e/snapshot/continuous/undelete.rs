@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 
 use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions};
 use etcdha_testbed::{EtcdRelease, capture};
@@ -93,7 +94,15 @@ async fn from_the_history(release: EtcdRelease) {
         .split(". ")
         .next()
         .unwrap();
-    restore(backup, server, 0, &format!("{saved} --only /k/1 --replace"));
+    // A directory is named after its time. Of two old ones, only the one in use stays.
+    let directory = Path::new(saved).parent().unwrap();
+    let [named, other] = ["1", "2"].map(|time| directory.with_file_name(time));
+    fs::rename(directory, &named).unwrap();
+    fs::create_dir(&other).unwrap();
+    let saved = named.join(Path::new(saved).file_name().unwrap());
+    let flags = format!("{} --only /k/1 --replace", saved.display());
+    restore(backup, server, 0, &flags);
+    assert!(saved.exists() && !other.exists());
     assert_eq!(keys(client).await, expected);
     assert_has(
         &restore(backup, server, 3, "--only /never/"),
