@@ -356,10 +356,13 @@ pub(super) fn restarts_soon(node: &Node, path: &Path) -> Result<bool, FileError>
     let Some(pod) = Pod::read(node, path)? else {
         return Ok(false);
     };
-    let [process] = &pod.processes()?[..] else {
-        return Ok(false);
+    let is_soon = match &pod.processes()?[..] {
+        // A leading controller manager exits when its apiserver is away for 10 s.
+        [] => pod.is_about_to_start()?,
+        [process] => pod.outdated()?.is_empty() && pod.restarts_soon(process)?,
+        _ => false,
     };
-    Ok(pod.outdated()?.is_empty() && may_signal(node)? && pod.restarts_soon(process)?)
+    Ok(is_soon && may_signal(node)?)
 }
 
 /// Ends those processes of the pod at `path` for which `is_old` holds. The kubelet starts new ones.

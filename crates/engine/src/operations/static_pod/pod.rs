@@ -193,18 +193,32 @@ impl<'a> Pod<'a> {
     /// True while the kubelet keeps the directory of a pod of this name. A working kubelet removes
     /// it within seconds of the pod's end.
     pub(super) fn lingers(&self) -> Result<bool, FileError> {
+        Ok(!self.kept_instances()?.is_empty())
+    }
+
+    fn kept_instances(&self) -> Result<Vec<Instance>, FileError> {
+        let mut kept = Vec::new();
         for instance in self.instances()? {
-            let directory = self.node.path(Path::new(KUBELET_PODS).join(instance.uid));
+            let directory = self.node.path(Path::new(KUBELET_PODS).join(&instance.uid));
             if readable(stat::exists(directory))? {
-                return Ok(true);
+                kept.push(instance);
             }
         }
-        Ok(false)
+        Ok(kept)
+    }
+
+    /// True if its container has no process, and the kubelet is soon going to start one.
+    pub(super) fn is_about_to_start(&self) -> Result<bool, FileError> {
+        match &self.kept_instances()?[..] {
+            [instance] if self.shows_processes()? && self.processes()?.is_empty() => {
+                self.has_short_back_off(instance)
+            }
+            _ => Ok(false),
+        }
     }
 
     /// True if the kubelet would start this process's container again at once. Otherwise it may wait
-    /// for minutes, because it has restarted that container recently. A controller manager or a
-    /// scheduler may wait for up to 20 s, since another master's takes over, and a new pod can take as long.
+    /// for minutes, because it has restarted that container recently.
     pub(super) fn restarts_soon(&self, process: &Process) -> Result<bool, FileError> {
         let kubelets = self.node.processes("kubelet")?;
         let is_kubelet_newer =
@@ -220,9 +234,13 @@ impl<'a> Pod<'a> {
             return Ok(false);
         };
         let mut instances = self.instances()?.into_iter();
-        let Some(instance) = instances.find(|it| it.uid == container.pod_uid) else {
-            return Ok(false);
-        };
+        let instance = instances.find(|it| it.uid == container.pod_uid);
+        instance.map_or(Ok(false), |it| self.has_short_back_off(&it))
+    }
+
+    /// The logs are numbered by restart. A controller manager or a scheduler may wait for up to 20 s,
+    /// since another master's takes over, and a new pod can take as long.
+    fn has_short_back_off(&self, instance: &Instance) -> Result<bool, FileError> {
         let logs = self.node.path(instance.logs.join(&self.container));
         let is_elected = ["kube-controller-manager", "kube-scheduler"].contains(&&*self.program);
         let harmless = &["0.log", "1.log", "2.log"][..if is_elected { 3 } else { 1 }];

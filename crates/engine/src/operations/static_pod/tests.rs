@@ -243,3 +243,14 @@ fn a_container_restarts_at_once_unless_its_kubelet_remembers_an_earlier_restart(
     process.age_seconds = Some(601);
     assert!(pod.restarts_soon(&process).unwrap());
 }
+
+#[test]
+fn a_container_that_has_just_exited_is_about_to_start_unless_it_keeps_crashing() {
+    let host = Host::new("--a");
+    host.log("etcd-m1", "aa", -5, "started");
+    assert!(!host.pod().is_about_to_start().unwrap(), "the pod is gone");
+    host.write("/var/lib/kubelet/pods/aa/etc-hosts", "");
+    assert!(host.pod().is_about_to_start().unwrap());
+    host.write("/var/log/pods/kube-system_etcd-m1_aa/etcd/5.log", "");
+    assert!(!host.pod().is_about_to_start().unwrap());
+}
