@@ -213,8 +213,7 @@ impl<'a> Shell<'a> {
             self.upload = client.sources.await_turn();
         }
         if self.upload.is_some() {
-            // Meanwhile, a host that has the binary already may finish its login.
-            build.compressed();
+            client.sources.await_logins();
         }
         self.offer = is_own_build.then(|| client.sources.offer()).flatten();
         let (length, url) = match &self.offer {

@@ -90,7 +90,7 @@ impl Ssh {
 impl Connector for Ssh {
     fn connect(&self, target: &Target) -> Host {
         let login = self.login(target);
-        let mut upload = None;
+        let (_pending, mut upload) = (self.client.sources.begin_login(), None);
         let link = match login.attempt(agent::start) {
             Ok(agent) if !target.servers.is_empty() && is_this_run(&agent.link) => {
                 return Host::Local;
