@@ -37,6 +37,7 @@ mod upgrade;
 mod verify;
 mod wipe;
 
+use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -190,6 +191,17 @@ impl ApplyRequest {
         Ok(collect(sources, parts).with_etcd()?)
     }
 
+    /// Begins to collect what the order of the phases depends on. Kubernetes can be asked meanwhile.
+    fn ask_etcd(&self) -> impl Future<Output = Result<(ClusterAccess, Inventory), ObserveError>> {
+        let request = self.clone();
+        let collecting = tokio::task::spawn_blocking(move || {
+            let access = request.etcd()?;
+            let inventory = request.collect_members(&order::NEEDS, &access)?;
+            Ok((access, inventory))
+        });
+        async { (collecting.await).unwrap_or_else(|error| resume_unwind(error.into_panic())) }
+    }
+
     /// Refuses a schedule that the hosts of a new cluster could not get.
     fn check_backup_hosts(&self) -> Result<(), ObserveError> {
         if !self.is_restoring {
@@ -301,7 +313,8 @@ pub(crate) async fn plan_change(
         // This waits for the member and the apiserver whose turn it was.
         maintenance::observe(&request.rolling(), &request.etcd()?).await?;
     }
-    let mut facts = Box::pin(observe::observe(&request)).await?;
+    let (facts, members) = tokio::join!(Box::pin(observe::observe(&request)), request.ask_etcd());
+    let mut facts = facts?;
     if request.repaired.is_some() {
         request.repaired = Some(planner::repair::broken_nodes(&request.spec, &facts)?);
     }
@@ -320,8 +333,8 @@ pub(crate) async fn plan_change(
     notes.extend(facts.newcomers.warnings.iter().cloned());
     let differences = facts.newcomers.differences.clone();
     observed.nodes = Some(facts);
-    let access = request.etcd()?;
-    observed.inventory = request.collect_members(&order::NEEDS, &access)?;
+    let access;
+    (access, observed.inventory) = members?;
     let differing_fields = fields::check(&request, &observed, is_new)?;
     let ordering = request.ordering(is_new);
     let options = request.rolling().options();
