@@ -101,7 +101,9 @@ fn needs(action: &Action) -> Needs<'_> {
         | Action::ReviveService(_)
         | Action::SetDrained(_)
         | Action::SetService(_)
+        | Action::StartPod(_)
         | Action::StopPod(_)
+        | Action::SwapData(_)
         | Action::WaitComponent(_)
         | Action::WaitFrontend(_)
         | Action::WriteFile(_) => Needs::ItsHost,

@@ -8,6 +8,7 @@ use etcdha_model::Revision;
 use etcdha_steps::{
     MARK, Outcome, RestoreMark, RestoredCluster, RestoredMember, VerifyRestored, counted,
 };
+use futures_util::future::try_join_all;
 use jiff::Timestamp;
 
 use super::Operation;
@@ -71,8 +72,10 @@ async fn verify(context: &Context, expected: &RestoredCluster) -> Result<Outcome
 
 async fn compare(access: &ClusterAccess, expected: &RestoredCluster) -> Result<String, StepError> {
     let mut moved_on = None;
-    for member in &expected.members {
-        match hash_of(access, expected, member).await? {
+    let members = expected.members.iter();
+    let hashes = try_join_all(members.map(|it| hash_of(access, expected, it))).await?;
+    for (member, hash) in expected.members.iter().zip(hashes) {
+        match hash {
             Hashed::AtFirst(hash) if hash == expected.hash_kv => {}
             Hashed::AtFirst(hash) => {
                 return Err(StepError::PreconditionFailed {
