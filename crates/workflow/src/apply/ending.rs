@@ -23,7 +23,7 @@ use etcdha_planner::kubeadm_config::update::Observed;
 use etcdha_planner::member_files::etcd_manifest;
 use etcdha_steps::{KUBELET_CONF, Plan, UpdateKubeadmConfig};
 
-use super::{ApplyRequest, observe, setup};
+use super::{ApplyRequest, observe, setup, survey};
 use crate::answering;
 use crate::collect::observe_kubernetes;
 use crate::hosts::ca_location::fall_back_to_copy;
@@ -58,6 +58,7 @@ impl EndingRun {
         run: &Run,
     ) -> Result<Self, ObserveError> {
         let mut cluster = request.spec.clone();
+        let _observation = survey::for_plan().begin(&cluster);
         let entries = Box::pin(changed_entries(&ending, &request)).await;
         for entry in entries.iter().flatten() {
             cluster.set_entry(entry.clone());
@@ -84,6 +85,7 @@ impl EndingRun {
 
     /// Returns the steps that are due now, for a run that has nothing else left to do.
     pub async fn preview(&self) -> Plan {
+        let _observation = survey::for_plan().begin(&self.request.spec);
         let mut joined = Plan::default();
         for dependent in &self.ending.dependents {
             // Applying the parts reports the one that can't be planned.
@@ -104,8 +106,10 @@ impl EndingRun {
         events: &dyn Events,
     ) -> Result<Vec<String>, RunError> {
         let mut warnings = Vec::new();
-        let mut dependents = self.ending.dependents.iter();
+        let (mut dependents, mut observation) = (self.ending.dependents.iter(), None);
         while let Some(dependent) = dependents.next() {
+            // The parts share an observation until one of them has work.
+            observation.get_or_insert_with(|| survey::for_plan().begin(&self.request.spec));
             let plan = match Box::pin(self.plan(*dependent)).await {
                 Ok(plan) if plan.is_empty() => continue,
                 Ok(plan) => plan,
@@ -115,6 +119,7 @@ impl EndingRun {
                     continue;
                 }
             };
+            observation = None;
             let context = Context {
                 access: self.request.etcd().ok(),
                 ..self.request.context_for(&plan)
