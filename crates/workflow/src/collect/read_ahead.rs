@@ -11,7 +11,9 @@ use etcdha_inventory::{HostFacts, Part};
 use etcdha_model::{MemberId, MemberSpec, Role};
 
 use super::operator::Kubeconfig;
-use super::{apiservers, certificates, control_plane, health, hosts, installed, next_start};
+use super::{
+    apiservers, certificates, control_plane, health, hosts, installed, next_start, remains,
+};
 use crate::Cluster;
 use crate::certs::rotation_file::rotation_fact;
 use crate::hosts::survey::Survey;
@@ -25,7 +27,10 @@ pub(crate) fn read_ahead(spec: &Cluster, member: &MemberSpec, survey: &Survey) {
     thread::scope(|scope| {
         scope.spawn(|| parallel_map(parts, |part| read_part(spec, member, *part)));
         if hosts::is_visited(member, parts) {
-            hosts::observe(spec, member, parts, survey.drill_metrics.as_deref());
+            let host = hosts::observe(spec, member, parts, survey.drill_metrics.as_deref());
+            if parts.contains(&Part::Remains) && !member.is_worker() {
+                drop(remains::observe(spec, member, &host, Path::new("")));
+            }
         }
     });
 }

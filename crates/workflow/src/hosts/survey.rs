@@ -31,6 +31,8 @@ pub enum Reader {
     BackupFiles,
     /// The plans that renew certificates or replace keys.
     Renewal,
+    /// The plan of a restore.
+    Restore,
 }
 
 impl Survey {

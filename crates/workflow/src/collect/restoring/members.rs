@@ -18,17 +18,16 @@ use etcdha_planner::commands::restore::member::RequestedOwner;
 use etcdha_planner::loss::data::SIBLING_INFIX;
 use etcdha_steps::MARK;
 
-use super::ClusterRestoreRequest;
 use crate::Cluster;
 use crate::hosts::etcd_setup::{pod as etcd_pod, unit as etcd_unit};
 use crate::hosts::identity;
 use crate::snapshot::restore::{observe_dir, owner, writer_on};
 
 pub(super) fn observed_member(
-    request: &ClusterRestoreRequest,
+    spec: &Cluster,
     member: &MemberSpec,
+    backup_dir: &Path,
 ) -> Result<ObservedMember, FileError> {
-    let spec = &request.spec;
     let node = spec.node(member);
     let mut seen = ObservedMember {
         name: member.name.clone(),
@@ -43,9 +42,9 @@ pub(super) fn observed_member(
     if !stat::is_dir(node.host.root())? {
         return Ok(seen);
     }
-    let mark = node.read(&node.backups(&request.backup_dir).join(MARK))?;
+    let mark = node.read(&node.backups(backup_dir).join(MARK))?;
     seen.mark = mark.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    let located = locate(spec, member, &request.backup_dir)?;
+    let located = locate(spec, member, backup_dir)?;
     if let Some(url) = client_url(
         member,
         &located.supervisor,

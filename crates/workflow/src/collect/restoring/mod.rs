@@ -18,17 +18,17 @@ use std::time::Duration;
 use etcdha_clients::apiserver::ensure_ready;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_engine::apiserver_access;
-use etcdha_host::Hosts;
 use etcdha_host::files::FileError;
 use etcdha_host::tcp::probe;
-use etcdha_inventory::MANIFEST_DIR;
+use etcdha_host::{Hosts, parallel_map};
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::restoring::{
     FoundEncryption, InspectedSnapshot, ObservedApiserver, Restoring, RetiredKeys,
 };
+use etcdha_inventory::{MANIFEST_DIR, Part};
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::host::TcpProbeResult;
-use etcdha_model::{MemberSpec, NodeName};
+use etcdha_model::{MemberSpec, NodeName, Role};
 use etcdha_pki::Name;
 use etcdha_pki::inspect::first_certificate;
 use etcdha_planner::commands::restore::cluster::ClusterRestore;
@@ -47,6 +47,7 @@ use crate::certs::retired;
 use crate::hosts::encryption::{find as find_encryption, retired_keys};
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
+use crate::hosts::survey::{Reader, Survey};
 use crate::snapshot::files::signers_of;
 use crate::snapshot::restore::reserve_space;
 
@@ -86,10 +87,14 @@ pub async fn observe(
     snapshot: InspectedSnapshot,
     access: &ClusterAccess,
 ) -> Result<Restoring, FileError> {
+    let (spec, backup_dir) = (&request.spec, &request.backup_dir);
+    let survey = Survey::of(&[Part::Apiservers]).with(Reader::Restore);
+    let _observation = survey.begin(spec);
     // Read the logs before querying any server: a write that no response shows is then also missing
     // from the logs.
-    let members =
-        etcdha_host::parallel_map(request.members(), |member| observed_member(request, member));
+    let members = parallel_map(request.members(), |it| {
+        observed_member(spec, it, backup_dir)
+    });
     let members: Result<Vec<_>, _> = members.into_iter().collect();
     let (left_out, masters): (Vec<_>, Vec<_>) =
         control_plane(&request.spec).partition(|member| request.is_left_out(&member.name));
@@ -153,17 +158,29 @@ pub async fn observe(
     })
 }
 
+/// Makes the reads of [`observe`] on one host.
+pub(crate) fn read_ahead(spec: &Cluster, member: &MemberSpec) {
+    if member.roles.contains(&Role::Etcd) {
+        drop(observed_member(spec, member, Path::new("")));
+    }
+    if member.roles.contains(&Role::ControlPlane) {
+        drop(apiserver_files(spec, member, Path::new("")));
+    }
+}
+
 /// Returns the name of a left-out host if an apiserver still listens there.
 async fn stray_apiserver(hosts: &Hosts, member: &MemberSpec, port: u16) -> Option<NodeName> {
     let answer = probe(hosts, member.address, port, Duration::from_secs(1)).await;
     (answer == TcpProbeResult::Open).then(|| member.name.clone())
 }
 
-async fn apiserver(
-    request: &ClusterRestoreRequest,
+/// Returns what a master's files say of its apiserver.
+fn apiserver_files(
+    spec: &Cluster,
     member: &MemberSpec,
+    backup_dir: &Path,
 ) -> Result<ObservedApiserver, FileError> {
-    let (node, spec) = (request.spec.node(member), &request.spec);
+    let node = spec.node(member);
     let mut seen = ObservedApiserver {
         name: member.name.clone(),
         root: node.host.root().shown(),
@@ -176,7 +193,7 @@ async fn apiserver(
         ready: Err("it has no manifest".to_owned()),
     };
     if matches!(seen.manifest, FoundManifest::None) {
-        let aside = node.backups(&request.backup_dir).join(SET_ASIDE);
+        let aside = node.backups(backup_dir).join(SET_ASIDE);
         seen.manifest = find_manifest_in(&aside, &node, member, spec)?;
         if let FoundManifest::One(manifest) = &mut seen.manifest {
             let name = manifest.path.file_name().unwrap_or_default();
@@ -192,6 +209,18 @@ async fn apiserver(
     seen.retired_keys = retired_keys(&node, &seen.encryption)?;
     let pod = ComponentPod::parse(Component::Apiserver, manifest.text.as_bytes()).ok();
     seen.signers = signers_of(&node, pod.as_ref())?;
+    Ok(seen)
+}
+
+async fn apiserver(
+    request: &ClusterRestoreRequest,
+    member: &MemberSpec,
+) -> Result<ObservedApiserver, FileError> {
+    let (node, spec) = (request.spec.node(member), &request.spec);
+    let mut seen = apiserver_files(spec, member, &request.backup_dir)?;
+    let FoundManifest::One(manifest) = &seen.manifest else {
+        return Ok(seen);
+    };
     let mut nodes = identity::reachable(spec, control_plane(spec));
     nodes.push(operator_node());
     let candidates = credential_candidates(
