@@ -9,9 +9,11 @@ use crate::guide::words;
 use crate::kubernetes::masters::Masters;
 use crate::member_add::run::StepEvent;
 
-/// Prints what a host has of the keys and certificates that a rebuild depends on.
-const SHARED_KEYS: &str = "find /etc/etcd/pki /etc/kubernetes/pki -type f \\( -name '*ca*' -o -name 'sa.*' \
-    -o -name 'server.crt' -o -name '*rotation*' -o -name 'encryption*' \\) 2>/dev/null | sort | xargs sha256sum";
+/// Prints what a host has of the keys and certificates that a rebuild depends on. Another step may
+/// still be writing a hidden file, or removing one of these.
+const SHARED_KEYS: &str = "find /etc/etcd/pki /etc/kubernetes/pki -type f ! -name '.*' \\( -name '*ca*' \
+    -o -name 'sa.*' -o -name 'server.crt' -o -name '*rotation*' -o -name 'encryption*' \\) \
+    -exec sha256sum {} + 2>/dev/null | sort";
 
 /// A backup on the operator's machine, with what that machine knew when it was saved.
 pub(crate) struct Midway {
