@@ -27,7 +27,7 @@ use super::{
 /// Marks the name of a temporary file that is being written.
 pub(crate) const STAGED_MARKER: &str = ".etcdha-new-";
 
-/// Longest time between creating a staged file and locking it.
+/// The usual longest time between creating a staged file and locking it. A busy machine takes longer.
 const LOCK_DELAY: Duration = Duration::from_millis(100);
 
 /// Atomically replaces or creates `path` with `contents` and `mode`. A replaced file keeps its
@@ -163,13 +163,16 @@ pub(crate) fn stage_empty(path: &Path, mode: u32) -> Result<tempfile::NamedTempF
         .map(|name| name.to_string_lossy().into_owned())
         .unwrap_or_default();
     sweep(directory);
-    let file = tempfile::Builder::new()
-        .prefix(&format!(".{name}{STAGED_MARKER}"))
-        .permissions(Permissions::from_mode(mode))
-        .tempfile_in(directory)
-        .map_err(|error| failed("write", path)(os_error(error)))?;
-    // The lock lasts as long as this run, and tells `sweep` that the file is in use.
-    file.as_file().lock().map_err(failed("lock", path))?;
+    let file = loop {
+        let file = tempfile::Builder::new()
+            .prefix(&format!(".{name}{STAGED_MARKER}"))
+            .permissions(Permissions::from_mode(mode))
+            .tempfile_in(directory)
+            .map_err(|error| failed("write", path)(os_error(error)))?;
+        if claim(&file).map_err(failed("lock", path))? {
+            break file;
+        }
+    };
     // The umask may have cleared some of the requested bits.
     file.as_file()
         .set_permissions(Permissions::from_mode(mode))
@@ -179,6 +182,13 @@ pub(crate) fn stage_empty(path: &Path, mode: u32) -> Result<tempfile::NamedTempF
             .map_err(failed("keep the owner of", path))?;
     }
     Ok(file)
+}
+
+/// Takes the lock that tells [`sweep`] that a file is in use. Returns false if the sweep of another
+/// thread or run has come first.
+fn claim(file: &tempfile::NamedTempFile) -> io::Result<bool> {
+    file.as_file().lock()?;
+    fs::exists(file.path())
 }
 
 /// Returns the underlying OS error, without the temporary file's name.
@@ -206,8 +216,11 @@ fn sweep_local(directory: &Path) {
     let staged = |name: &&String| name.starts_with('.') && name.contains(STAGED_MARKER);
     for name in names.iter().filter(staged) {
         let path = directory.join(name);
-        let is_leftover = |file: &File| is_past_lock_delay(file) && file.try_lock().is_ok();
-        if open_leftover(&path).is_ok_and(|file| is_leftover(&file)) {
+        // The lock is held until the file is gone, so that a writer which gets it next notices.
+        if let Ok(file) = open_leftover(&path)
+            && is_past_lock_delay(&file)
+            && file.try_lock().is_ok()
+        {
             let _ = fs::remove_file(&path);
         }
     }
@@ -262,6 +275,21 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"two");
         assert_eq!(mode_of(&path), 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_writer_that_is_slow_to_lock_its_file_notices_a_sweep() {
+        let dir = tempfile::tempdir().unwrap();
+        let old = SystemTime::now() - Duration::from_secs(1);
+        let [prompt, slow] = [(); 2].map(|()| {
+            let file = tempfile::NamedTempFile::with_prefix_in(".a.etcdha-new-", &dir).unwrap();
+            file.as_file().set_modified(old).unwrap();
+            file
+        });
+        assert!(claim(&prompt).unwrap());
+        sweep(dir.path());
+        assert!(prompt.path().exists());
+        assert!(!claim(&slow).unwrap());
     }
 
     #[test]
