@@ -150,13 +150,35 @@ fn three_empty_hosts_become_a_cluster_that_outlives_the_host_of_its_ca() {
     assert_has(&etcdha(hosts, 0, &discover), "reaches 3 of 3 members");
 }
 
+/// Runs a command while each member has a watch. A single one might be the leader's, which ends by
+/// itself when the followers have stopped.
+fn while_watched(hosts: &Masters, client: &str, command: &str) {
+    let urls = NAMES.map(|name| format!("https://{}:2379", hosts.host(name).address()));
+    assert_has(client, &urls.join(","));
+    for (name, url) in NAMES.iter().zip(&urls) {
+        let watch = format!("watch sign >{name}.watched 2>&1 & echo $! >{name}.watcher");
+        follow(hosts, &client.replace(&urls.join(","), url), &watch);
+    }
+    wait::until_true("the watches to see a write", TIMEOUT, || {
+        follow(hosts, client, "put sign seen");
+        let read = |name| std::fs::read_to_string(hosts.file(&format!("{name}.watched")));
+        NAMES
+            .iter()
+            .all(|name| read(name).is_ok_and(|it| it.contains("seen")))
+    })
+    .unwrap();
+    etcdha(hosts, 0, command);
+    let mut shell = hosts.operator().command("sh");
+    capture(shell.args(["-c", "kill $(cat *.watcher); rm *.watched"])).unwrap();
+}
+
 #[test]
 fn a_restart_and_a_restore_do_not_wait_for_watches_and_lose_no_write() {
     let hosts = &empty_hosts(&NAMES);
     // Older releases end their watches at once.
     std::fs::copy(Binaries::find().new_etcd().unwrap(), hosts.file("etcd")).unwrap();
     etcdha(hosts, 0, APPLY);
-    let client = hosts
+    let client = &hosts
         .run_expecting(0, &["certs", "gen", "--client", "app"])
         .stdout;
     let kills = || {
@@ -169,34 +191,17 @@ fn a_restart_and_a_restore_do_not_wait_for_watches_and_lose_no_write() {
         };
         NAMES.map(of).concat().matches("status=9/KILL").count()
     };
-    let watch = || {
-        follow(
-            hosts,
-            &client,
-            "watch word >watched 2>&1 & echo $! >watcher",
-        )
-    };
-    watch();
-    let wait_for_watch = |value: &str| {
-        wait::until_true("the watch to see a write", TIMEOUT, || {
-            follow(hosts, &client, &format!("put word {value}"));
-            std::fs::read_to_string(hosts.file("watched"))
-                .unwrap()
-                .contains(value)
-        })
-        .unwrap();
-    };
-    wait_for_watch("first");
-    etcdha(hosts, 0, "member restart --yes");
+    follow(hosts, client, "put word first");
+    while_watched(hosts, client, "member restart --yes");
     let after_restart = kills();
     assert!(after_restart > 0);
-    assert_eq!(follow(hosts, &client, "get word"), "word\nfirst\n");
+    assert_eq!(follow(hosts, client, "get word"), "word\nfirst\n");
 
     etcdha(hosts, 0, "snapshot save saved.db");
-    wait_for_watch("second");
-    etcdha(hosts, 0, "restore saved.db --replace-running --yes");
+    follow(hosts, client, "put word second");
+    while_watched(hosts, client, "restore saved.db --replace-running --yes");
     assert!(kills() > after_restart);
-    assert_eq!(follow(hosts, &client, "get word"), "word\nfirst\n");
+    assert_eq!(follow(hosts, client, "get word"), "word\nfirst\n");
     assert_has(&etcdha(hosts, 0, "status"), "tolerates 1 failure");
 
     let script = "cd /etc/systemd/system; mkdir -p etcd.service.d
@@ -206,18 +211,8 @@ fn a_restart_and_a_restore_do_not_wait_for_watches_and_lose_no_write() {
         hosts.host(name).check(&["sh", "-ec", script]).unwrap();
     }
     let before = kills();
-    // The restore has ended the first watch.
-    watch();
-    wait_for_watch("third");
-    etcdha(hosts, 0, "member restart --yes");
+    while_watched(hosts, client, "member restart --yes");
     assert_eq!(kills(), before);
-    capture(
-        hosts
-            .operator()
-            .command("sh")
-            .args(["-c", "kill $(cat watcher)"]),
-    )
-    .unwrap();
 }
 
 /// Kills the command in each step that it has not reached before, until one run ends by itself.
