@@ -5,7 +5,9 @@ use etcdha_inventory::certificate_files::{
 };
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ApiserverUrl, Host, NodeName, Refusal, RefusalId, advice};
-use etcdha_steps::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease, in_batches};
+use etcdha_steps::{
+    Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease, in_batches, together,
+};
 
 use super::Stop;
 use super::draft::Draft;
@@ -115,12 +117,29 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Lets each master's controller manager restart right after its apiserver, because the rounds of a
-    /// rotation follow each other closely: see [`controller_manager`].
-    pub(super) fn renew_controller_managers(&mut self) {
-        let mut steps = std::mem::take(&mut self.plan.steps);
+    /// Takes out the restarts that only protect a controller manager from a second outage of its
+    /// apiserver (see [`controller_manager`]), for a plan that restarts it anyway.
+    pub(super) fn drop_precautionary_restarts(&mut self) {
+        let steps = &mut self.plan.steps;
         steps.retain(|step| step.action != controller_manager::restart());
-        for step in steps {
+    }
+
+    /// Restarts all controller managers, and waits until they run and one of them leads. A successor
+    /// has to wait for the leader's Lease to expire, so taking turns would gain nothing.
+    pub(super) fn restart_controller_managers_together(&mut self) {
+        let mut steps = Vec::new();
+        for master in self.request.spec.control_planes() {
+            self.due.insert((master.name.clone(), CONTROLLER_MANAGER));
+            steps.extend(self.client_restarts(&master.name, &[CONTROLLER_MANAGER]));
+        }
+        self.plan.steps.extend(together(steps));
+    }
+
+    /// Lets each master's controller manager restart right after its apiserver, in a round that
+    /// closely follows another one.
+    pub(super) fn restart_controller_managers_in_turns(&mut self) {
+        self.drop_precautionary_restarts();
+        for step in std::mem::take(&mut self.plan.steps) {
             let restarted = match &step.action {
                 Action::WaitApiserver(wait) => Some(wait.target.name.clone()),
                 _ => None,

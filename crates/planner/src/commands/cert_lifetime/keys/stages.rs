@@ -120,25 +120,20 @@ impl Planner<'_> {
             self.mark_due(&[KUBELET, CONTROLLER_MANAGER]);
         }
         self.finish_round()?;
+        self.draft.restart_controller_managers_in_turns();
         self.draft.restart_clients();
         self.rewrite_objects()
     }
 
     /// It first looks again for whatever still has an old key, such as a node that has joined meanwhile.
+    ///
+    /// The CAs go first. They don't depend on the pods' tokens, so the controller managers can restart
+    /// during the wait for those.
     fn retire_old_keys(&mut self) -> Result<(), Stop> {
         self.replace_leaves()?;
         self.draft.restart_clients();
         self.rewrite_objects()?;
-        self.replace_tokens()?;
-        self.install(
-            RotationStage::Retire,
-            &[
-                Key::Ca,
-                Key::FrontProxyCa,
-                Key::ServiceAccounts,
-                Key::Encryption,
-            ],
-        );
+        self.install(RotationStage::Retire, &[Key::Ca, Key::FrontProxyCa]);
         for ca in self.rotation.authorities.values() {
             self.draft.edit("trust only the new CA", |_, bundle| {
                 replace_ca(bundle, &ca.old, &ca.new);
@@ -147,14 +142,20 @@ impl Planner<'_> {
         }
         // A kubelet reloads the CA of its clients, and the last steps prove that.
         self.draft.due.retain(|(_, program)| *program != KUBELET);
+        // The controller manager publishes the CA that it read at startup, so it must restart.
+        self.draft.restart_controller_managers_together();
+        self.replace_tokens()?;
+        self.install(
+            RotationStage::Retire,
+            &[Key::ServiceAccounts, Key::Encryption],
+        );
         self.mark_due(&[APISERVER]);
         self.rotate_etcd_ca(RotateOptions {
             keep_old: false,
             ..self.course.options
         })?;
-        // The controller manager publishes the CA that it read at startup, so it must restart.
-        self.mark_due(&[CONTROLLER_MANAGER]);
         self.finish_round()?;
+        self.draft.drop_precautionary_restarts();
         if self.has(Key::Ca) {
             for (node, digest) in &self.facts.haproxies {
                 self.push(node, reload_haproxy(digest));
@@ -208,7 +209,6 @@ impl Planner<'_> {
         if !has_round || self.draft.is_due(APISERVER) {
             self.draft.restart_servers()?;
         }
-        self.draft.renew_controller_managers();
         Ok(())
     }
 

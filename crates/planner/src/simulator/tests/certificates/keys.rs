@@ -332,6 +332,26 @@ fn the_rotation_of_all_keys_is_finished_without_its_receipt_after_a_kill_at_ever
     interrupt_everywhere(false);
 }
 
+/// Asserts that a controller manager restarts at once when its apiserver has been away twice, and that
+/// none restarts after the last round has begun, when the run could only wait for its back-off.
+fn assert_controller_managers_are_spared(steps: &[Step]) {
+    let is_restart = |step: &Step| step.action.to_string() == "restart kube-controller-manager";
+    let is_turn = |step: &Step| matches!(step.action, Action::WaitApiserver(_));
+    let mut outages = BTreeMap::new();
+    for (step, next) in steps.iter().zip(&steps[1..]) {
+        let count = outages.entry(step.on.name()).or_insert(0);
+        if is_restart(step) {
+            *count = 0;
+        } else if is_turn(step) {
+            *count += 1;
+            assert!(*count < 2 || (is_restart(next) && next.on == step.on));
+        }
+    }
+    let last_restart = steps.iter().rposition(is_restart).unwrap();
+    let later_turns = steps[last_restart..].iter().filter(|step| is_turn(step));
+    assert_eq!(later_turns.count(), 3);
+}
+
 #[test]
 fn every_set_of_keys_is_replaced_in_one_run_or_in_two_and_shares_its_restarts() {
     // etcd's CA alone has a planner of its own.
@@ -347,15 +367,7 @@ fn every_set_of_keys_is_replaced_in_one_run_or_in_two_and_shares_its_restarts() 
         let mut in_two = at_once.clone();
         let steps = at_once.run(&Options::default(), false).steps;
         at_once.check_end(&keys);
-        for pair in steps
-            .windows(2)
-            .filter(|pair| matches!(pair[0].action, Action::WaitApiserver(_)))
-        {
-            assert_eq!(
-                pair[1].action.to_string(),
-                "restart kube-controller-manager"
-            );
-        }
+        assert_controller_managers_are_spared(&steps);
         let restarts = steps
             .iter()
             .filter(|step| matches!(step.action, Action::WaitApiserver(_)))
