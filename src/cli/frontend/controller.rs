@@ -19,6 +19,7 @@ use etcdha_workflow::frontend::local::{
 use jiff::Timestamp;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
 
 use super::controller_client::{Listen, listen as listen_address};
 use super::log::Log;
@@ -29,8 +30,11 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
 
-/// How often the files are polled for changes.
+/// How often the configuration and its certificates are polled for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The same for the list of drained servers. Each restart of an apiserver waits for that twice.
+const DRAINS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often a worker that `node join` has set up asks for the masters.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
@@ -248,12 +252,15 @@ impl Watcher<'_> {
     async fn watch(mut self, send: mpsc::Sender<Change>) -> Result<(), CliError> {
         let mut hangup = listen(SignalKind::hangup())?;
         let mut ticks = tokio::time::interval(POLL_INTERVAL);
+        let mut drain_ticks = tokio::time::interval(DRAINS_POLL_INTERVAL);
+        drain_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let is_sighup = tokio::select! {
-                _ = hangup.recv() => true,
-                _ = ticks.tick() => false,
+            let (is_sighup, has_new_config) = tokio::select! {
+                _ = hangup.recv() => (true, self.declared.changed()),
+                _ = ticks.tick() => (false, self.declared.changed()),
+                _ = drain_ticks.tick() => (false, false),
             };
-            let changed = (self.declared.changed(), self.drains.changed());
+            let changed = (has_new_config, self.drains.changed());
             let all = is_sighup || self.has_error && changed != (false, false);
             let mut changes = Vec::new();
             if changed.0 || all {

@@ -131,9 +131,9 @@ enum DrainAction {
     Undrain,
 }
 
-/// How long the controller may take to load the list; it polls once a second.
+/// How long the controller may take to load the list.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
 struct DrainPlan<'a> {
     file: PathBuf,

@@ -16,6 +16,10 @@ use crate::engine::Progress;
 use crate::error::StepError;
 use crate::poll::Poll;
 
+/// Time for a front end to notice that the apiserver of the previous turn is ready again. If that is
+/// its only other one, it refuses to drain until then.
+const NOTICE_SECONDS: u64 = 3;
+
 impl Operation for SetDrained {
     async fn run(
         &self,
@@ -40,7 +44,9 @@ impl Operation for SetDrained {
         )?;
         set_in_proxies(self, node, true).await?;
         if drains_front_end {
-            call(self, node, true)?;
+            let drain = async || call(self, node, true);
+            let poll = Poll::for_seconds(NOTICE_SECONDS, Duration::from_millis(200));
+            poll.retry(|_| true, drain).await?;
         }
         Ok(Outcome::Plain)
     }
