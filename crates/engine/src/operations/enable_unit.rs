@@ -17,11 +17,12 @@ impl Operation for EnableUnit {
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let host = &context.node(on)?.host;
+        if self.enable {
+            systemctl(host, &["enable", "--no-reload", &self.unit])?;
+        }
         systemctl(host, &["daemon-reload"])?;
-        for (verb, is_needed) in [("enable", self.enable), ("start", self.start)] {
-            if is_needed {
-                systemctl(host, &[verb, &self.unit])?;
-            }
+        if self.start {
+            systemctl(host, &["start", &self.unit])?;
         }
         Ok(Outcome::Plain)
     }
