@@ -1,13 +1,14 @@
 //! `apply` against the commands that it replaces, until three masters and a worker are Ready. Each
 //! measurement has fresh hosts.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
 use super::hosts::{CommonOptions, Hosts, NODES};
 use super::ratios::Times;
+use super::stopwatch::{Reading, Stopwatch};
 use crate::kubernetes::{
     Api, ApiClients, ETCD, JoinCommand, KUBEADM_CONFIG, Kubectl, Kubernetes, kubeadm_init,
 };
@@ -61,9 +62,9 @@ enum Start {
     OneMaster,
 }
 
-/// Does the work, and returns when it began. It gets the command that joins the first master, if there
+/// Does the work, and returns a stopwatch that has run since it began. It gets the command that joins the first master, if there
 /// is one.
-type Way = fn(&Hosts, Option<&JoinCommand>) -> Result<Instant>;
+type Way = fn(&Hosts, Option<&JoinCommand>) -> Result<Stopwatch>;
 
 /// Measures both cases, and prints the medians.
 ///
@@ -85,10 +86,12 @@ pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
                 [growth_by_hand, |hosts, _| growth_by_apply(hosts)],
             ),
         };
-        let (mut times, mut pauses) = <([Times; 2], [Times; 2])>::default();
+        let [mut times, mut busy, mut pauses] = <[[Times; 2]; 3]>::default();
         for _ in 0..options.common.rounds {
             for (index, way) in ways.into_iter().enumerate() {
-                let (time, pause) = measure(&options.common, start, way)?;
+                let (reading, pause) = measure(&options.common, start, way)?;
+                let time = reading.time;
+                busy[index].0.push(reading.busy);
                 println!("{name}, {}: {time:.1?}", ["by hand", "apply"][index]);
                 times[index].0.push(time);
                 pauses[index].0.extend(pause);
@@ -97,6 +100,10 @@ pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
         let ([peer, own], [peer_pause, pause]) = (times, pauses);
         let ratios = own.against(&peer);
         println!("From {name}: by hand {peer}, apply {own}, {ratios}; target {LIMIT}x");
+        let ([peer_busy, own_busy], least) = (&busy, busy[1].against(&peer));
+        println!(
+            "Processors busy: by hand {peer_busy}, apply {own_busy}, {least} of the time by hand"
+        );
         missed.extend((ratios.median() > LIMIT).then(|| format!("the time from {name}")));
         if start == Start::OneMaster {
             println!("Pause on m1: by hand {peer_pause}, apply {pause}; target {PAUSE_LIMIT:?}");
@@ -108,11 +115,7 @@ pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
 }
 
 /// Returns the time, and the longest pause of a client of the first master if that was there before.
-fn measure(
-    options: &CommonOptions,
-    start: Start,
-    way: Way,
-) -> Result<(Duration, Option<Duration>)> {
+fn measure(options: &CommonOptions, start: Start, way: Way) -> Result<(Reading, Option<Duration>)> {
     let hosts = Hosts::new(options, &NODES)?;
     let (mut join, mut client) = (None, None);
     if start == Start::OneMaster {
@@ -121,7 +124,7 @@ fn measure(
             .worker(hosts.bed.host("w1"))?;
         client = Some(ApiClients::start_like_kubectl(Api::new(m1, &[m1]))?);
     }
-    let begin = way(&hosts, join.as_ref())?;
+    let stopwatch = way(&hosts, join.as_ref())?;
     wait::until("all to be ready", Duration::from_secs(240), || {
         for name in &NODES[..3] {
             Kubectl::admin(hosts.bed.host(name))?.is_ready()?;
@@ -132,7 +135,7 @@ fn measure(
         ensure!(rows.matches(" Ready ").count() == NODES.len(), "{rows}");
         Ok(())
     })?;
-    Ok((begin.elapsed(), client.map(|it| it.longest_gap())))
+    Ok((stopwatch.read()?, client.map(|it| it.longest_gap())))
 }
 
 fn discover(hosts: &Hosts) -> Result<()> {
@@ -142,16 +145,17 @@ fn discover(hosts: &Hosts) -> Result<()> {
     ))
 }
 
-fn bare_by_kubeadm(hosts: &Hosts) -> Result<Instant> {
-    let ([m1, m2, m3, w1], begin) = (NODES.map(|name| hosts.bed.host(name)), Instant::now());
+fn bare_by_kubeadm(hosts: &Hosts) -> Result<Stopwatch> {
+    let ([m1, m2, m3, w1], stopwatch) =
+        (NODES.map(|name| hosts.bed.host(name)), Stopwatch::start()?);
     let join = kubeadm_init(m1, &format!("controlPlaneEndpoint: {}:6443", m1.address()))?;
     join.master(m2)?;
     join.master(m3)?;
     join.worker_without_waiting(w1)?;
-    Ok(begin)
+    Ok(stopwatch)
 }
 
-pub(super) fn bare_by_apply(hosts: &Hosts) -> Result<Instant> {
+pub(super) fn bare_by_apply(hosts: &Hosts) -> Result<Stopwatch> {
     let m1 = hosts.bed.host("m1");
     crate::kubernetes::write_kubeadm_config(m1, "")?;
     let init = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nskipPhases: [addon/coredns]\n---\n";
@@ -179,15 +183,15 @@ pub(super) fn bare_by_apply(hosts: &Hosts) -> Result<Instant> {
         NODES.map(entry).concat()
     );
     hosts.operator.write("etcdha.yaml", &file)?;
-    let begin = Instant::now();
+    let stopwatch = Stopwatch::start()?;
     hosts.etcdha("apply --yes")?;
-    Ok(begin)
+    Ok(stopwatch)
 }
 
-fn growth_by_hand(hosts: &Hosts, join: Option<&JoinCommand>) -> Result<Instant> {
+fn growth_by_hand(hosts: &Hosts, join: Option<&JoinCommand>) -> Result<Stopwatch> {
     let [m2, m3] = ["m2", "m3"].map(|name| hosts.bed.host(name));
     let join = join.context("there is no master")?;
-    let begin = Instant::now();
+    let stopwatch = Stopwatch::start()?;
     discover(hosts)?;
     hosts.shell(ENDPOINT_BY_HAND)?;
     join.master(m2)?;
@@ -195,12 +199,12 @@ fn growth_by_hand(hosts: &Hosts, join: Option<&JoinCommand>) -> Result<Instant> 
     hosts.shell("etcdha frontend install --yes")?;
     // Like `apply`, this restarts the first member so that it can't bootstrap a second cluster.
     hosts.shell("etcdha member add m1 --yes")?;
-    Ok(begin)
+    Ok(stopwatch)
 }
 
-fn growth_by_apply(hosts: &Hosts) -> Result<Instant> {
-    let begin = Instant::now();
+fn growth_by_apply(hosts: &Hosts) -> Result<Stopwatch> {
+    let stopwatch = Stopwatch::start()?;
     discover(hosts)?;
     hosts.etcdha("apply --yes")?;
-    Ok(begin)
+    Ok(stopwatch)
 }

@@ -18,6 +18,7 @@ mod restore;
 mod run;
 mod save;
 mod scale;
+mod stopwatch;
 mod tools;
 mod undelete;
 mod upgrade;
