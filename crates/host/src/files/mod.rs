@@ -57,6 +57,14 @@ pub struct FileError {
     pub source: io::Error,
 }
 
+impl FileError {
+    /// True if the disk or its file system is damaged, as opposed to a failure to reach it.
+    pub fn is_media_error(&self) -> bool {
+        let errno = Errno::from_io_error(&self.source);
+        matches!(errno, Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
+    }
+}
+
 pub(super) fn failed<'a>(
     action: &'static str,
     path: &'a Path,
@@ -164,7 +172,8 @@ pub fn read_part(
     let path = path.into();
     if let Some((host, inside)) = path.remote() {
         let request = Request::ReadPart(inside.to_owned(), offset, length);
-        return host.request::<()>(&request, &[]).map(|(_, bytes)| bytes);
+        let ((), compressed) = host.request(&request, &[])?;
+        return zstd::bulk::decompress(&compressed, length).map_err(|why| path.error("read", why));
     }
     let path = path.path();
     let read = || {

@@ -5,6 +5,7 @@ pub mod check;
 mod data_owner;
 mod database;
 mod host_file;
+mod log_end;
 mod managed;
 pub mod pod_log;
 mod service;
@@ -17,6 +18,7 @@ pub(crate) use data_owner::data_owner_in;
 pub(crate) use database::stored_cluster_in;
 pub use database::{find_damage, members_in, read_stored_kubernetes};
 pub use host_file::HostFile;
+pub use log_end::read_log_end;
 pub use managed::{ClientWrites, Node, backup_name, read_client_writes, receipts_on};
 pub use service::{
     FoundService, PlannedFiles, find_service, service_among, service_file, services_named,

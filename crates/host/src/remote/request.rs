@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::keys::{self, KeyStore};
-use super::wire::{Payload, encode};
+use super::wire::{COMPRESSION_LEVEL, Payload, encode};
 use crate::access::Reader;
 use crate::files::{self, FileError, failed};
 use crate::pairs::{self, Pair};
@@ -28,7 +28,7 @@ pub(crate) enum Request {
     StatLink(PathBuf),
     /// [`files::read_optional`].
     Read(PathBuf),
-    /// [`files::read_part`].
+    /// [`files::read_part`]. The bytes of the response are compressed.
     ReadPart(PathBuf, u64, usize),
     /// [`walk::walk`].
     Walk(PathBuf),
@@ -68,6 +68,8 @@ pub(crate) enum Request {
     DataOwner(PathBuf),
     /// [`node::stored_cluster_in`].
     StoredCluster(PathBuf),
+    /// [`node::read_log_end`].
+    LogEnd(PathBuf),
 
     /// [`records::digests`].
     Records(PathBuf),
@@ -198,6 +200,7 @@ impl Request {
             | Self::Version(_)
             | Self::IsPairInterrupted(..) => Effect::Reads,
             Self::ReadPart(..)
+            | Self::LogEnd(_)
             | Self::Records(_)
             | Self::Clock
             | Self::Probe(_)
@@ -235,7 +238,9 @@ impl Request {
             Self::Stop(process, stop) => return format!("{stop:?} process {}", process.pid),
             Self::Query(program) => return program.to_string(),
             Self::Read(path) | Self::ReadPart(path, ..) => ("read", path),
-            Self::DataOwner(path) | Self::StoredCluster(path) => ("read", path),
+            Self::DataOwner(path) | Self::StoredCluster(path) | Self::LogEnd(path) => {
+                ("read", path)
+            }
             Self::Stat(path) | Self::StatLink(path) => ("look at", path),
             Self::List(path)
             | Self::ListWithSizes(path)
@@ -274,7 +279,9 @@ impl Request {
                 return Ok((encode(&()), encrypted));
             }
             Self::ReadPart(path, offset, length) => {
-                return Ok((encode(&()), files::read_part(&path, offset, length)?));
+                let part = files::read_part(&path, offset, length)?;
+                let compressed = zstd::bulk::compress(&part, COMPRESSION_LEVEL);
+                return Ok((encode(&()), compressed.map_err(failed("read", &path))?));
             }
             Self::Walk(path) => {
                 let found = walk::walk(&path, &|path| path.to_owned())?;
@@ -307,6 +314,7 @@ impl Request {
             Self::Query(program) => encode(&program.capture()?),
             Self::DataOwner(path) => encode(&node::data_owner_in(&path.into())?),
             Self::StoredCluster(path) => encode(&node::stored_cluster_in(&path.into())?),
+            Self::LogEnd(path) => encode(&node::read_log_end(&path.into())?),
             Self::Clock => encode(&SystemTime::now()),
             Self::Probe(probe_request) => encode(&probe::run_local(&probe_request)),
             Self::Records(path) => encode(&records::digests(&path)?),

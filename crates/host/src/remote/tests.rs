@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fs, thread};
 
 use etcdha_model::SecretBytes;
@@ -16,7 +17,7 @@ use crate::client_key::KeyFile;
 use crate::files::{self, FileError};
 use crate::lock::{LockError, RunLock};
 use crate::pairs::{self, Pair};
-use crate::{Host, HostPath, processes, space, staged_dir, stat, walk};
+use crate::{Host, HostPath, node, processes, space, staged_dir, stat, walk};
 
 /// Connects to an agent that runs in this process.
 pub(super) fn link(work: fn(&Job<'_>) -> JobResult) -> Link {
@@ -168,6 +169,41 @@ fn a_remote_file_behaves_like_a_local_one() {
     let pki = host.path(remote.path().join("pki"));
     let across = files::rename(pki, local.path().join("x")).unwrap_err();
     assert_eq!(across.source.kind(), io::ErrorKind::CrossesDevices);
+}
+
+/// Like [`connected_host`], with the number of bytes that the agent has sent.
+fn metered_host() -> (Host, Arc<AtomicUsize>) {
+    struct Metered(UnixStream, Arc<AtomicUsize>);
+    impl Read for Metered {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let length = self.0.read(buffer)?;
+            self.1.fetch_add(length, Ordering::SeqCst);
+            Ok(length)
+        }
+    }
+    let (local, remote) = UnixStream::pair().unwrap();
+    let from = remote.try_clone().unwrap();
+    thread::spawn(move || serve(from, remote, "0.0.0", &no_handler));
+    let received = Arc::<AtomicUsize>::default();
+    let metered = Metered(local.try_clone().unwrap(), Arc::clone(&received));
+    let link = Link::begin(metered, local, IDLE_TIMEOUT).unwrap();
+    (remote_host(link, None), received)
+}
+
+#[test]
+fn a_log_is_searched_on_its_host_and_copied_without_its_zeros() {
+    const HEAD: &[u8] = include_bytes!("../../../../tests/data/restores/restore-3.5.wal.head");
+    let (dir, (host, received)) = (tempfile::tempdir().unwrap(), metered_host());
+    let mut segment = HEAD.to_vec();
+    segment.resize(4 << 20, 0);
+    fs::write(dir.path().join("0.wal"), &segment).unwrap();
+    fs::write(dir.path().join("1.wal"), [0; 4096]).unwrap();
+    let log = host.path(dir.path());
+
+    let end = node::read_log_end(&log).unwrap().unwrap();
+    assert_eq!((end.term, end.index), (1, 3));
+    assert!(files::read_part(log.join("0.wal"), 0, 8 << 20).unwrap() == segment);
+    assert!(received.load(Ordering::SeqCst) < 4096, "{received:?}");
 }
 
 #[test]

@@ -26,7 +26,7 @@ use zstd::stream::write::Encoder;
 use super::agent::{Job, JobResult};
 use super::failure::RemoteFileError;
 use super::keys::key_for_signing;
-use super::wire::{decode, encode};
+use super::wire::{COMPRESSION_LEVEL, decode, encode};
 use crate::client_key::ClientIdentity;
 use crate::dial::over_tls;
 use crate::files::failed;
@@ -43,9 +43,6 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Most bytes forwarded in one frame.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
-
-/// The fastest ordinary level of zstd, so that a fast link is not slowed down.
-const COMPRESSION_LEVEL: i32 = 1;
 
 /// The tunnel that a client asks for.
 #[derive(Debug, Default, Serialize, Deserialize)]

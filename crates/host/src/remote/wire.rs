@@ -12,7 +12,10 @@ use zeroize::Zeroizing;
 
 /// The protocol version. The agent is the same program as the client, so a mismatch is always an
 /// error.
-pub const PROTOCOL: u32 = 8;
+pub const PROTOCOL: u32 = 9;
+
+/// The fastest ordinary level of zstd, so that a fast link is not slowed down.
+pub(super) const COMPRESSION_LEVEL: i32 = 1;
 
 /// A request or a response, as nested JSON text. Requests hold whole steps, as receipts do; using
 /// the same serializer for both avoids a second copy of its code.

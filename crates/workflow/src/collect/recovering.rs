@@ -1,27 +1,24 @@
 //! Finds out which hosts have data, and whether there is a quorum after all. Changes nothing.
 
-use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{self, ClusterAccess, Connection};
-use etcdha_formats::datadir::bolt::ReadAt;
-use etcdha_formats::datadir::wal::{LogEnd, log_end};
-use etcdha_host::HostPath;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::members_in;
-use etcdha_host::node::{HostFile, Node};
+use etcdha_host::node::{Node, members_in, read_log_end};
+use etcdha_host::parallel_map;
+use etcdha_inventory::Part;
 use etcdha_inventory::recovering::{RecoveryObservation, Survivor};
 use etcdha_inventory::supervisor::MemberFiles;
-use etcdha_model::NodeName;
+use etcdha_model::{MemberSpec, NodeName};
 use etcdha_planner::guards::health::{ensure_user_is_accepted, rejected_by};
-use rustix::io::Errno;
 use tokio::time::sleep;
 
 use crate::Cluster;
 use crate::hosts::etcd_setup::unit as etcd_unit;
 use crate::hosts::identity;
 use crate::hosts::installed::locate_member;
+use crate::hosts::survey::Survey;
 
 /// How long a log is watched for growth. Kubernetes renews its leases more often than this.
 const GROWTH_WINDOW: Duration = Duration::from_secs(10);
@@ -38,28 +35,29 @@ pub async fn observe(
     access: &ClusterAccess,
 ) -> Result<RecoveryObservation, FileError> {
     let (mut observation, mut has_strays) = (RecoveryObservation::default(), false);
-    for member in spec.etcd_members() {
+    let found = {
+        let _observation = Survey::of(&[Part::Setups, Part::InstalledMembers]).begin(spec);
+        parallel_map(spec.etcd_members(), |it| inspect(spec, it, backup_dir))
+    };
+    for (member, found) in spec.etcd_members().zip(found) {
         let name = member.name.clone();
-        if let Err(refusal) = identity::ensure_running(spec, [member]) {
-            observation.unreachable.push(name.clone());
-            observation.lost.push((name, refusal.what));
-            continue;
-        }
-        let found = match locate_member(spec, member, backup_dir)? {
-            Ok(found) => found,
-            Err(why) => {
+        let (files, can_start, survivor) = match found? {
+            FoundHost::Unreachable(why) => {
+                observation.unreachable.push(name.clone());
                 observation.lost.push((name, why));
                 continue;
             }
+            FoundHost::UnclearSetup(why) => {
+                observation.lost.push((name, why));
+                continue;
+            }
+            FoundHost::Member {
+                files,
+                can_start,
+                survivor,
+            } => (files, can_start, survivor),
         };
-        let can_start = match &found.pod {
-            Some(pod) => pod.missing.is_empty(),
-            None if found.unit.is_none() => false,
-            None => etcd_unit::find(&spec.node(member), &spec.etcd.service.unit)?
-                .is_some_and(|unit| unit.missing.is_empty()),
-        };
-        let survivor = survivor(&spec.node(member), &found)?;
-        observation.hosts.push((name.clone(), found));
+        observation.hosts.push((name.clone(), *files));
         match survivor {
             Ok(survivor) if survivor.members.len() <= 1 && started_empty.contains(&name) => {
                 has_strays = true;
@@ -83,6 +81,42 @@ pub async fn observe(
     }
     check_for_leader(spec, &mut observation, access).await?;
     Ok(observation)
+}
+
+/// What a member's host shows.
+enum FoundHost {
+    Unreachable(String),
+    /// Its files don't tell where the member's data is, for this reason.
+    UnclearSetup(String),
+    Member {
+        files: Box<MemberFiles>,
+        /// True if it has all files that etcd needs besides its data.
+        can_start: bool,
+        /// Its data, or why it has none.
+        survivor: Result<Survivor, String>,
+    },
+}
+
+fn inspect(spec: &Cluster, member: &MemberSpec, backup_dir: &Path) -> Result<FoundHost, FileError> {
+    if let Err(refusal) = identity::ensure_running(spec, [member]) {
+        return Ok(FoundHost::Unreachable(refusal.what));
+    }
+    let files = match locate_member(spec, member, backup_dir)? {
+        Ok(files) => files,
+        Err(why) => return Ok(FoundHost::UnclearSetup(why)),
+    };
+    let node = spec.node(member);
+    let can_start = match &files.pod {
+        Some(pod) => pod.missing.is_empty(),
+        None if files.unit.is_none() => false,
+        None => etcd_unit::find(&node, &spec.etcd.service.unit)?
+            .is_some_and(|unit| unit.missing.is_empty()),
+    };
+    Ok(FoundHost::Member {
+        survivor: survivor(&node, &files)?,
+        files: Box::new(files),
+        can_start,
+    })
 }
 
 /// Asks every running etcd whether it has a leader. One that has just started without a quorum does
@@ -143,44 +177,4 @@ fn survivor(node: &Node, found: &MemberFiles) -> Result<Result<Survivor, String>
         snap_dir,
         log_dir: found.log_dir(),
     }))
-}
-
-/// Returns the last entry of the whole log. A newly created segment has no entries yet.
-pub(crate) fn read_log_end(log: &HostPath) -> Result<Option<LogEnd>, FileError> {
-    let mut names = files::list(log)?;
-    names.retain(|name| name.ends_with(".wal"));
-    for name in names.iter().rev() {
-        let path = log.join(name);
-        let file = HostFile::open(&path)?;
-        let found = log_end(io::BufReader::new(HostFileReader { file, at: 0 }));
-        let found = found.map_err(|source| path.error("read", source));
-        match found {
-            Ok(None) => {}
-            Err(error) if is_media_error(&error) => {}
-            found => return found,
-        }
-    }
-    Ok(None)
-}
-
-/// True if the disk or its file system is damaged, as opposed to a failure to reach it.
-pub(crate) fn is_media_error(error: &FileError) -> bool {
-    let errno = Errno::from_io_error(&error.source);
-    matches!(errno, Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
-}
-
-/// A sequential reader of a host's file.
-struct HostFileReader {
-    file: HostFile,
-    at: u64,
-}
-
-impl Read for HostFileReader {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let left = self.file.size()?.saturating_sub(self.at);
-        let length = usize::try_from(left).unwrap_or(usize::MAX).min(into.len());
-        self.file.read_exact_at(&mut into[..length], self.at)?;
-        self.at += length as u64;
-        Ok(length)
-    }
 }

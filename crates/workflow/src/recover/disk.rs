@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use etcdha_formats::datadir::wal::{Effect, Log, LogEnd, SEGMENT_BYTES, Salvage, used_bytes};
 use etcdha_formats::datadir::{V2Keys, read_snap};
 use etcdha_host::files::{self, FileError};
+use etcdha_host::node::read_log_end;
 use etcdha_host::scratch_dir::{ScratchDir, leftovers};
 use etcdha_host::staged_dir::{create_file, make_dir};
 use etcdha_host::{HostPath, parallel_map, space, stat};
@@ -18,7 +19,6 @@ use etcdha_planner::commands::recover::guards;
 use jiff::Timestamp;
 
 use super::database::{examine, mark_disputed};
-use crate::collect::recovering::{is_media_error, read_log_end};
 use crate::{Cluster, Refusal};
 
 /// Name prefix of the scratch directories.
@@ -252,7 +252,7 @@ fn copy_database(
     for _ in 0..ATTEMPTS {
         let before = modified(from)?;
         match copy(from, to) {
-            Err(error) if is_media_error(&error) && error.path != to => {
+            Err(error) if error.is_media_error() && error.path != to => {
                 return Ok(Err(error.source.to_string()));
             }
             copied => copied?,
@@ -289,7 +289,7 @@ fn read(path: &HostPath) -> Result<Vec<u8>, FileError> {
     let mut contents = Vec::new();
     for offset in (0..size).step_by(CHUNK) {
         match files::read_part(path, offset, CHUNK) {
-            Err(error) if is_media_error(&error) => contents.resize(contents.len() + CHUNK, 0xff),
+            Err(error) if error.is_media_error() => contents.resize(contents.len() + CHUNK, 0xff),
             chunk => contents.extend_from_slice(&chunk?),
         }
     }

@@ -6,6 +6,7 @@
 use std::io::{self, Read};
 
 use prost::Message;
+use serde::{Deserialize, Serialize};
 
 use super::identity::{Metadata, Record};
 use super::record::Kind;
@@ -112,7 +113,7 @@ pub fn read_segment(mut source: impl Read) -> Result<Segment, SegmentError> {
 }
 
 /// The end of a log, ordered as raft compares logs: the greater one is more up to date.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogEnd {
     /// Term of its last entry.
     pub term: u64,
