@@ -1,6 +1,9 @@
 //! Free space on a file system, and whether it can be written at all.
 
-use rustix::fs::StatVfsMountFlags;
+use std::fs::File;
+
+use rustix::fs::{FallocateFlags, StatVfsMountFlags};
+use rustix::io::Errno;
 
 use super::files::{FileError, failed};
 use super::path::HostPath;
@@ -15,6 +18,25 @@ pub fn free_bytes(path: impl Into<HostPath>) -> Result<u64, FileError> {
         let stat = rustix::fs::statvfs(path)
             .map_err(|error| failed("ask for free space of", path)(error.into()))?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    })
+}
+
+/// Reserves space for the first `bytes` of a file, which grows by zeros if it is shorter. If the file
+/// system can't do that, the file stays as it is.
+///
+/// # Errors
+/// The file can't be written, or the space is not free.
+pub fn allocate(path: impl Into<HostPath>, bytes: u64) -> Result<(), FileError> {
+    let request = |path| Request::Allocate(path, bytes);
+    path.into().dispatch(request, |path| {
+        let allocate = || {
+            let file = File::options().write(true).open(path)?;
+            match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
+                Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.sync_all(),
+                Err(error) => Err(error.into()),
+            }
+        };
+        allocate().map_err(failed("write", path))
     })
 }
 

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use etcdha_formats::datadir::wal::SEGMENT_NAME;
+use etcdha_formats::datadir::wal::{SEGMENT_BYTES, SEGMENT_NAME};
 use etcdha_host::node::Node;
-use etcdha_host::{files, stat};
+use etcdha_host::{files, space, stat};
 use etcdha_model::RefusalId;
 use etcdha_model::request::WorkflowRequest;
 use etcdha_steps::{FirstMember, InitFiles, InitPart, KubeadmInit, KubeadmJoin, Outcome};
@@ -35,8 +35,13 @@ fn install_first_member(first: &FirstMember, node: &Node) -> Result<(), StepErro
     }
     let names = files::list(node.path(&wal))?;
     let is_segment = |name| Path::new(name).extension().is_some_and(|it| it == "wal");
+    let path = node.path(wal.join(SEGMENT_NAME));
     if !names.iter().any(is_segment) {
-        files::write_new(node.path(wal.join(SEGMENT_NAME)), segment, 0o600)?;
+        files::write_new(&path, segment, 0o600)?;
+    }
+    // etcd does that for its own segments, so a recovery takes a shorter one for truncated.
+    if stat::exists(&path)? {
+        space::allocate(&path, SEGMENT_BYTES)?;
     }
     write(node, ETCD_MANIFEST, &first.manifest)
 }
@@ -168,4 +173,30 @@ fn write(node: &Node, path: &str, text: &str) -> Result<(), StepError> {
         text.as_bytes(),
         0o600,
     )?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_log_is_as_long_as_etcds_own_also_after_a_killed_run() {
+        let root = tempfile::tempdir().unwrap();
+        let node = Node {
+            name: "m1".parse().unwrap(),
+            host: etcdha_host::Host::at(root.path()),
+        };
+        let first = FirstMember {
+            manifest: "pod".into(),
+            data_dir: "/etcd".into(),
+            segment: Some(b"log".to_vec()),
+        };
+        let path = node.path("/etcd/member/wal").join(SEGMENT_NAME);
+        for head in [b"log\0", b"old\0"] {
+            install_first_member(&first, &node).unwrap();
+            assert_eq!(files::read_part(&path, 0, 4).unwrap(), head);
+            assert_eq!(stat::require(&path).unwrap().size, SEGMENT_BYTES);
+            files::write_atomic(&path, b"old", 0o600).unwrap();
+        }
+    }
 }

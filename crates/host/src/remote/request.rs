@@ -98,6 +98,8 @@ pub(crate) enum Request {
     /// [`bulk::commit`].
     CommitParts(PathBuf, u32, String),
 
+    /// [`space::allocate`].
+    Allocate(PathBuf, u64),
     /// [`files::write_new`].
     WriteNew(PathBuf, u32),
     /// [`files::ensure_dir`].
@@ -306,6 +308,7 @@ impl Request {
             Self::Blocker(path, reader) => encode(&reader.blocker(&Host::Local, &path)?),
             Self::IsSameMount(one, other) => encode(&staged_dir::is_same_mount(&one, &other)?),
             Self::FreeBytes(path) => encode(&space::free_bytes(&path)?),
+            Self::Allocate(path, bytes) => encode(&space::allocate(&path, bytes)?),
             Self::IsReadOnly(path) => encode(&space::is_read_only(&path)?),
             Self::Processes(program) => encode(&processes::of(&Host::Local, &program)?),
             Self::FrozenProcesses => encode(&processes::frozen(&Host::Local)?),

@@ -14,10 +14,10 @@ use etcdha_formats::snapshot::restore::{
     rewrite, snap_name, verify_rewritten,
 };
 use etcdha_host::files::{self, FileError};
+use etcdha_host::space;
 use etcdha_host::staged_dir::{StagedDir, create_file, make_dir};
 use etcdha_host::write_behind::WriteBehind;
 use etcdha_steps::{Outcome, OwnerIds, RestoreDataDir};
-use rustix::fs::FallocateFlags;
 
 use super::{LocalPaths, WorkerState, target};
 use crate::error::StepError;
@@ -177,16 +177,8 @@ impl Seek for NullWriter {
 /// Writes a WAL segment and preallocates it as etcd does. If the file system can't preallocate, the
 /// file ends with its data, which etcd accepts too.
 fn write_segment(path: &Path, bytes: &[u8]) -> Result<(), StepError> {
-    let mut file = create_file(path)?;
-    let mut write = || {
-        file.write_all(bytes)?;
-        match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, SEGMENT_BYTES) {
-            Ok(()) | Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => {}
-            Err(error) => return Err(error.into()),
-        }
-        file.sync_all()
-    };
-    Ok(write().map_err(failed("write", path))?)
+    write_small(path, bytes)?;
+    Ok(space::allocate(path, SEGMENT_BYTES)?)
 }
 
 fn write_small(path: &Path, bytes: &[u8]) -> Result<(), StepError> {
