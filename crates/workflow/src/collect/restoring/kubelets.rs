@@ -20,10 +20,11 @@ use crate::hosts::{identity, kubelet, stored_kubernetes};
 
 /// Returns the kubelets of the file's nodes that have joined the cluster, and the names of the other
 /// Nodes that the snapshot lacks. It logs in only to those hosts whose names the snapshot lacks.
+/// Without an `api_timeout`, the API is not asked.
 pub(super) async fn observe(
     request: &ClusterRestoreRequest,
     snapshot: &InspectedSnapshot,
-    timeout: Duration,
+    api_timeout: Option<Duration>,
 ) -> (Vec<ObservedKubelet>, Vec<String>) {
     let spec = &request.spec;
     let nodes = spec.control_planes().chain(spec.workers());
@@ -36,7 +37,7 @@ pub(super) async fn observe(
     };
     let kubelets = parallel_map(nodes, |member| observe_one(request, member, &names));
     let mut kubelets = Vec::from_iter(kubelets.into_iter().flatten());
-    let listed = present_nodes(request, timeout).await;
+    let listed = present_nodes(request, api_timeout).await;
     for kubelet in &mut kubelets {
         kubelet.has_node_now = listed
             .iter()
@@ -65,9 +66,9 @@ pub(super) async fn observe(
 
 async fn present_nodes(
     request: &ClusterRestoreRequest,
-    timeout: Duration,
+    timeout: Option<Duration>,
 ) -> Option<Vec<ListedNode>> {
-    let api = Api::find(&request.spec, request.kubeconfig.as_deref(), timeout).ok()??;
+    let api = Api::find(&request.spec, request.kubeconfig.as_deref(), timeout?).ok()??;
     api.query(async |access| list_nodes(&access).await)
         .await
         .ok()

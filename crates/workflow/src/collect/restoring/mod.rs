@@ -136,8 +136,12 @@ pub async fn observe(
     );
     let rotated_master =
         retired::rotated_master(&request.spec, apiservers.iter().map(|found| &found.name));
-    let can_ask = rotated_master.is_some() && apiservers.iter().any(|found| found.ready.is_ok());
-    let (kubelets, later_nodes) = kubelets::observe(request, &snapshot, access.timeout).await;
+    let is_api_ready = apiservers.iter().any(|found| found.ready.is_ok());
+    let can_ask = rotated_master.is_some() && is_api_ready;
+    // Without a quorum, an apiserver lets every attempt time out, while the outage goes on.
+    let may_list = is_api_ready || !unreadable.is_empty() || running.iter().any(|it| it.has_quorum);
+    let api_timeout = may_list.then_some(access.timeout);
+    let (kubelets, later_nodes) = kubelets::observe(request, &snapshot, api_timeout).await;
     Ok(Restoring {
         rotated_master,
         has_retired_ca: can_ask
