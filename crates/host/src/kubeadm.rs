@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use etcdha_model::KubernetesVersion;
+use serde::{Deserialize, Serialize};
 
 use crate::files::{self, FileError};
 use crate::host::Host;
 use crate::process::CapturedOutput;
+use crate::remote::Request;
 use crate::stat;
 
 /// Programs start with an empty environment, and kubeadm looks for `systemctl` and others in
@@ -147,13 +149,28 @@ pub fn render_control_plane(
     config: &str,
     manifests: &[String],
 ) -> Result<Vec<Vec<u8>>, FileError> {
-    with_config(host, config, |root| {
-        let phase = [kubeadm, "init", "phase", "control-plane", "all"];
-        let options = ["--rootfs", root, "--config", "/kubeadm.json"];
-        output(host, &[&phase[..], &options].concat(), RENDER_TIMEOUT)?;
-        let read = |manifest| files::read(host.path(format!("{root}{manifest}")));
-        manifests.iter().map(read).collect()
+    let rendering = Rendering {
+        kubeadm: kubeadm.to_owned(),
+        config: config.to_owned(),
+        manifests: manifests.to_vec(),
+    };
+    host.dispatch(Request::RenderControlPlane(rendering), |_| {
+        with_config(host, config, |root| {
+            let phase = [kubeadm, "init", "phase", "control-plane", "all"];
+            let options = ["--rootfs", root, "--config", "/kubeadm.json"];
+            output(host, &[&phase[..], &options].concat(), RENDER_TIMEOUT)?;
+            let read = |manifest| files::read(host.path(format!("{root}{manifest}")));
+            manifests.iter().map(read).collect()
+        })
     })
+}
+
+/// The arguments of [`render_control_plane`], for a host's agent.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Rendering {
+    pub(crate) kubeadm: String,
+    pub(crate) config: String,
+    pub(crate) manifests: Vec<String>,
 }
 
 /// Returns the images that the host's kubeadm would use with this configuration.
@@ -161,13 +178,15 @@ pub fn render_control_plane(
 /// # Errors
 /// kubeadm fails, or the host can't be reached.
 pub fn images(host: &Host, config: &str) -> Result<Vec<String>, FileError> {
-    with_config(host, config, |root| {
-        let config = format!("--config={root}/kubeadm.json");
-        let command = ["kubeadm", "config", "images", "list", &config];
-        let text = output(host, &command, RENDER_TIMEOUT)?;
-        // Its warnings are sentences.
-        let names = text.lines().filter(|line| !line.contains(' '));
-        Ok(names.map(str::to_owned).collect())
+    host.dispatch(Request::KubeadmImages(config.to_owned()), |_| {
+        with_config(host, config, |root| {
+            let config = format!("--config={root}/kubeadm.json");
+            let command = ["kubeadm", "config", "images", "list", &config];
+            let text = output(host, &command, RENDER_TIMEOUT)?;
+            // Its warnings are sentences.
+            let names = text.lines().filter(|line| !line.contains(' '));
+            Ok(names.map(str::to_owned).collect())
+        })
     })
 }
 

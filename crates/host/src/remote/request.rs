@@ -15,8 +15,8 @@ use crate::files::{self, FileError, failed};
 use crate::pairs::{self, Pair};
 use crate::walk::{self, WalkedFile};
 use crate::{
-    Host, bulk, data_search, kernel, named_paths, node, probe, processes, program, records, run,
-    space, staged_dir, stat, transfer, versions,
+    Host, bulk, data_search, kernel, kubeadm, named_paths, node, probe, processes, program,
+    records, run, space, staged_dir, stat, transfer, versions,
 };
 
 /// A request to an agent. Paths are absolute paths on its host.
@@ -64,6 +64,10 @@ pub(crate) enum Request {
 
     /// [`Host::query`].
     Query(run::RunRequest),
+    /// [`kubeadm::render_control_plane`].
+    RenderControlPlane(kubeadm::Rendering),
+    /// [`kubeadm::images`].
+    KubeadmImages(String),
     /// [`node::data_owner_in`].
     DataOwner(PathBuf),
     /// [`node::stored_cluster_in`].
@@ -203,6 +207,8 @@ impl Request {
             | Self::IsPairInterrupted(..) => Effect::Reads,
             Self::ReadPart(..)
             | Self::LogEnd(_)
+            | Self::RenderControlPlane(_)
+            | Self::KubeadmImages(_)
             | Self::Records(_)
             | Self::Clock
             | Self::Probe(_)
@@ -248,6 +254,8 @@ impl Request {
             | Self::ListWithSizes(path)
             | Self::Walk(path)
             | Self::WalkOne(path) => ("list", path),
+            Self::RenderControlPlane(it) => return format!("render manifests with {}", it.kubeadm),
+            Self::KubeadmImages(_) => return "ask kubeadm for its images".to_owned(),
             Self::Sign(..) => return "sign with a key".to_owned(),
             other => return format!("{other:?}"),
         };
@@ -315,6 +323,13 @@ impl Request {
             Self::Stop(process, stop) => encode(&processes::stop(&Host::Local, &process, stop)?),
             Self::Sysctl(setting, value) => encode(&kernel::set(&setting, &value)?),
             Self::Query(program) => encode(&program.capture()?),
+            Self::RenderControlPlane(it) => encode(&kubeadm::render_control_plane(
+                &Host::Local,
+                &it.kubeadm,
+                &it.config,
+                &it.manifests,
+            )?),
+            Self::KubeadmImages(config) => encode(&kubeadm::images(&Host::Local, &config)?),
             Self::DataOwner(path) => encode(&node::data_owner_in(&path.into())?),
             Self::StoredCluster(path) => encode(&node::stored_cluster_in(&path.into())?),
             Self::LogEnd(path) => encode(&node::read_log_end(&path.into())?),
