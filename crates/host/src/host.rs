@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::files::FileError;
 use crate::links::{follow_below, strip_root};
+use crate::observation::SurveyRequest;
 use crate::path::HostPath;
 use crate::remote::{LoginError, RemoteHost, Request};
 
@@ -116,6 +117,14 @@ impl Host {
     pub fn forget_answers(&self) {
         if let Self::Ssh(remote) = self {
             remote.forget_answers();
+        }
+    }
+
+    /// Adds a survey to the observation that is under way, for a command that has found out that it
+    /// needs more of this host. It runs before the next read.
+    pub fn add_survey(&self, survey: &SurveyRequest) {
+        if let Some(remote) = self.remote() {
+            remote.add_survey(survey);
         }
     }
 

@@ -61,6 +61,7 @@ fn read_ahead(hosts: Hosts, name: &str, request: Option<(String, Survey)>) {
                 Reader::BackupFiles => snapshot::files::read_ahead(&spec),
                 Reader::Renewal => drop(cert_lifetime::read_ahead(&spec, member)),
                 Reader::Restore => collect::restoring::read_ahead(&spec, member),
+                Reader::Upgrade => apply::read_ahead_for_upgrade(&spec, member),
             });
         }
         collect::read_ahead(&spec, member, &survey);

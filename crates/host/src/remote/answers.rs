@@ -3,7 +3,7 @@
 //! The first read starts a survey: the agent makes the reads that the client is about to ask for,
 //! and sends all results in one response. A read that the survey has missed is sent as usual.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
 use zeroize::Zeroizing;
@@ -23,32 +23,36 @@ type Answer = (Result<Payload, Payload>, Zeroizing<Vec<u8>>);
 
 #[derive(Default)]
 pub(super) struct Answers {
-    /// The request for a survey, until it has been sent. It is locked while the survey runs.
-    survey: Mutex<Option<Payload>>,
+    /// The requests for surveys, each with whether it has been sent. They are locked while one runs.
+    surveys: Mutex<BTreeMap<Payload, bool>>,
     /// The answers, by request. An entry is locked while its request is under way.
     known: Mutex<HashMap<Payload, Arc<Mutex<Option<Answer>>>>>,
 }
 
 impl Answers {
-    pub(super) fn beginning_with(survey: Payload) -> Self {
-        Self {
-            survey: Mutex::new(Some(survey)),
-            ..Self::default()
+    /// Has a survey run before the next read, unless its answers are here already.
+    pub(super) fn add_survey(&self, request: Payload) {
+        locked(&self.surveys).entry(request).or_default();
+    }
+
+    /// Calls `send` with each request for a survey that has not been sent. After a failure, the reads
+    /// are sent one by one, and each reports its own error.
+    pub(super) fn ensure_surveyed(&self, send: impl Fn(&str) -> Response) {
+        for (survey, is_sent) in &mut *locked(&self.surveys) {
+            if !std::mem::replace(is_sent, true)
+                && let Ok((_, frames)) = send(survey)
+            {
+                self.import(&Zeroizing::new(frames));
+            }
         }
     }
 
-    /// Calls `send` with the request for the survey, unless that has happened. After a failure,
-    /// the reads are sent one by one, and each reports its own error.
-    pub(super) fn ensure_surveyed(&self, send: impl FnOnce(Payload) -> Response) {
-        let mut survey = locked(&self.survey);
-        let Some(Ok((_, frames))) = survey.take().map(send) else {
-            return;
-        };
-        let frames = Zeroizing::new(frames);
-        let (mut frames, mut known) = (frames.as_slice(), locked(&self.known));
+    /// An earlier answer stays, so that a command never sees two different ones.
+    fn import(&self, mut frames: &[u8]) {
+        let mut known = locked(&self.known);
         while let Ok(Some(((request, result), bytes))) = wire::receive(&mut frames) {
             let answer = Some((result, Zeroizing::new(bytes)));
-            known.insert(request, Arc::new(Mutex::new(answer)));
+            known.entry(request).or_insert(Arc::new(Mutex::new(answer)));
         }
     }
 
@@ -73,7 +77,8 @@ impl Answers {
 
     pub(super) fn forget(&self) {
         // This waits for a survey that is under way, whose answers would otherwise stay.
-        let _survey = locked(&self.survey);
+        let mut surveys = locked(&self.surveys);
+        surveys.retain(|_, is_sent| !*is_sent);
         locked(&self.known).clear();
     }
 

@@ -225,7 +225,7 @@ impl RemoteHost {
         let answers = locked(&self.answers).clone();
         self.response(match (request.effect(), answers, &self.in_process) {
             (Effect::Reads, Some(answers), None) => {
-                answers.ensure_surveyed(|survey| self.survey(&survey));
+                answers.ensure_surveyed(|survey| self.survey(survey));
                 answers.get_or_send(&encoded, send)
             }
             (Effect::Reads, Some(answers), Some(agent)) if !agent.has_ended() => {
@@ -250,8 +250,19 @@ impl RemoteHost {
     pub(crate) fn begin_observation(&self, survey: &dyn Fn(&str) -> Payload) -> bool {
         let mut answers = locked(&self.answers);
         let is_new = answers.is_none();
-        answers.get_or_insert_with(|| Arc::new(Answers::beginning_with(survey(self.name()))));
+        if is_new {
+            let answers = answers.insert(Arc::default());
+            answers.add_survey(survey(self.name()));
+        }
         is_new
+    }
+
+    /// See [`crate::Host::add_survey`].
+    pub(crate) fn add_survey(&self, survey: &dyn Fn(&str) -> Payload) {
+        let answers = locked(&self.answers).clone();
+        if let Some(answers) = answers {
+            answers.add_survey(survey(self.name()));
+        }
     }
 
     pub(crate) fn end_observation(&self) {

@@ -141,6 +141,28 @@ mod tests {
     }
 
     #[test]
+    fn an_added_survey_runs_once_and_replaces_no_answer() {
+        let (hosts, host, dir) = connected();
+        let other = tempfile::tempdir().unwrap();
+        write_all(other.path(), "1");
+        let _observation = observe(&hosts, dir.path());
+        assert_eq!(read(&host, other.path(), "a"), "1");
+        write_all(other.path(), "2");
+        let request = encode(&other.path());
+        let survey: crate::SurveyRequest = Box::new(move |_| request.clone());
+        host.add_survey(&survey);
+        assert_eq!(read(&host, other.path(), "a"), "1");
+        write_all(other.path(), "3");
+        assert_eq!(read(&host, other.path(), "b"), "2");
+
+        host.forget_answers();
+        host.add_survey(&survey);
+        assert_eq!(read(&host, other.path(), "a"), "3");
+        write_all(other.path(), "4");
+        assert_eq!(read(&host, other.path(), "b"), "3");
+    }
+
+    #[test]
     fn no_answer_outlives_a_change_a_pause_or_the_observation() {
         let (hosts, host, dir) = connected();
         let observation = observe(&hosts, dir.path());

@@ -7,9 +7,9 @@ use etcdha_clients::apiserver::{KubeProxy, some_nodes_that_take};
 use etcdha_host::node::check::evaluate;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{kubeadm, parallel_map, tcp};
-use etcdha_inventory::Fact;
 use etcdha_inventory::node_setup::SetupPart;
 use etcdha_inventory::nodes::{ClusterNodes, NodeChecks, NodeFacts};
+use etcdha_inventory::{Fact, Part};
 use etcdha_model::host::TcpProbeResult;
 use etcdha_model::{KubernetesVersion, NodeName};
 use etcdha_planner::commands::apply::ApplyFacts;
@@ -25,6 +25,7 @@ use crate::collect::control_plane::daemons_pinned_to;
 use crate::collect::schedules::has_schedule;
 use crate::frontend::proxy;
 use crate::hosts::identity;
+use crate::hosts::survey::Survey;
 use crate::node::check::{KUBELET_PORT, SlowProbes, observe_hosts};
 use crate::{Cluster, ObserveError};
 
@@ -94,6 +95,9 @@ fn observe_joining(
     if new.is_empty() {
         return Ok(());
     }
+    let checked = new.iter().map(|node| &node.member);
+    let checked = checked.chain(spec.member(&facts.source));
+    let _observation = Survey::of(&[Part::HostCheck]).begin_or_add(spec, checked);
     for (node, found) in new
         .iter()
         .zip(parallel_map(&new, |node| versions(request, node)))

@@ -72,6 +72,7 @@ pub use first_request::first_request;
 pub use named_files::read_inputs;
 use survey::observation;
 pub(crate) use survey::read_ahead;
+pub(crate) use upgrade::read_ahead as read_ahead_for_upgrade;
 pub use verify::{Verdict, dependents, observe_plan_and_result, observe_result, verify};
 
 /// The parameters of `apply`.

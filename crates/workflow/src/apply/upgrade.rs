@@ -18,9 +18,9 @@ use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_inventory::{Fact, Part};
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_manifest::kubeadm::repository::minor_releases;
-use etcdha_model::KubernetesVersion;
 use etcdha_model::kubernetes::DEPLOYMENTS;
 use etcdha_model::systemd::ServiceFile;
+use etcdha_model::{KubernetesVersion, MemberSpec};
 use etcdha_planner::commands::apply::clients::api_of;
 use etcdha_planner::commands::apply::facts::no_apiserver;
 use etcdha_planner::commands::apply::masters::not_rendered;
@@ -32,8 +32,9 @@ use serde_json::Value;
 
 use super::{ApplyRequest, newcomers, observe};
 use crate::collect::{Purpose, Sources, collect};
+use crate::hosts::survey::{Reader, Survey};
 use crate::hosts::{components, kubelet};
-use crate::{ObserveError, cert_lifetime};
+use crate::{Cluster, ObserveError, cert_lifetime};
 
 /// The commands that name the package of a file, before a colon.
 const OWNER_QUERIES: [(PackageManager, &[&str]); 2] = [
@@ -65,6 +66,13 @@ pub(super) async fn add(
     let Some((facts, due)) = facts.and_then(|facts| Some((facts, Due::of(spec, facts)?))) else {
         return Ok(());
     };
+    let for_turns = [&order::NEEDS[..], &needs_of_turns(), &[Part::Releases]].concat();
+    let mut survey = Survey::of(&for_turns).with(Reader::Upgrade);
+    if parts.contains(&SetupPart::Renewal) {
+        survey.parts.push(Part::Certificates);
+        survey = survey.with(Reader::Renewal);
+    }
+    let _observation = survey.begin_or_add(spec, &spec.members);
     let access = observe::access(request, facts)?;
     let unanswered = |error: ApiError| no_apiserver(&[error.to_string()]);
     let coredns = format!("{DEPLOYMENTS}/coredns");
@@ -108,9 +116,27 @@ pub(super) async fn add(
         cluster_file: Some(&request.file),
         ..Sources::for_change(Purpose::Change, &request.add, &etcd)
     };
-    let parts = [&order::NEEDS[..], &needs_of_turns(), &[Part::Releases]].concat();
-    observed.inventory = collect(sources, &parts).with_etcd()?;
+    observed.inventory = collect(sources, &for_turns).with_etcd()?;
     Ok(())
+}
+
+/// Makes the reads of [`add`] in a survey.
+pub(crate) fn read_ahead(spec: &Cluster, member: &MemberSpec) {
+    let node = spec.node(member);
+    let _ = repositories(&node);
+    let programs = parallel_map(InstallRelease::PROGRAMS, |name| installed(&node, name));
+    if member.is_worker() {
+        return;
+    }
+    let mut programs = programs.into_iter().flatten().flatten();
+    if let Some(kubeadm) = programs.find(|it| it.path.ends_with("kubeadm")) {
+        let previous = InstallRelease::previous(&kubeadm.path);
+        let _ = kubeadm::release_of(&node.host, &previous.to_string_lossy());
+    }
+    for component in Component::ALL {
+        let _ = node.processes(component.name());
+        let _ = components::observe(&node, component);
+    }
 }
 
 fn why(error: &FileError) -> String {

@@ -4,10 +4,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use etcdha_host::Observation;
 use etcdha_host::remote::encode;
+use etcdha_host::{Observation, SurveyRequest, parallel_map};
 use etcdha_inventory::Part;
-use etcdha_model::ClusterSpec;
+use etcdha_model::{ClusterSpec, MemberSpec};
 use serde::{Deserialize, Serialize};
 
 use super::identity;
@@ -33,6 +33,8 @@ pub enum Reader {
     Renewal,
     /// The plan of a restore.
     Restore,
+    /// The plans of an upgrade of Kubernetes.
+    Upgrade,
 }
 
 impl Survey {
@@ -52,10 +54,23 @@ impl Survey {
 
     /// Begins an observation, or joins the one that is under way.
     pub fn begin(&self, spec: &Cluster) -> Arc<Observation> {
-        spec.hosts.observe(&|| {
-            let (spec, survey) = (spec.spec.clone(), self.clone());
-            Box::new(move |name| encode(&Some((file_for(name, &spec), &survey))))
-        })
+        spec.hosts.observe(&|| self.request(spec))
+    }
+
+    /// Like [`Self::begin`], but these hosts also make this survey if an observation is under way.
+    pub fn begin_or_add<'m>(
+        &self,
+        spec: &Cluster,
+        members: impl IntoIterator<Item = &'m MemberSpec>,
+    ) -> Arc<Observation> {
+        let (observation, request) = (self.begin(spec), self.request(spec));
+        parallel_map(members, |member| spec.host(member).add_survey(&request));
+        observation
+    }
+
+    fn request(&self, spec: &Cluster) -> SurveyRequest {
+        let (spec, survey) = (spec.spec.clone(), self.clone());
+        Box::new(move |name| encode(&Some((file_for(name, &spec), &survey))))
     }
 
     /// Like [`Self::begin`], and has all hosts surveyed at once instead of when each is first read.

@@ -22,7 +22,8 @@ use crate::{Cluster, Refusal};
 /// # Errors
 /// As `observe_hosts`; refusal `host-files-only`.
 pub fn observe(spec: &Cluster, only: &[NodeName]) -> Result<Vec<HostToPrepare>, NodeCheckError> {
-    let _observation = Survey::of(&[Part::HostCheck]).begin(spec);
+    let named = spec.members.iter().filter(|it| only.contains(&it.name));
+    let _observation = Survey::of(&[Part::HostCheck]).begin_or_add(spec, named);
     let HostObservations {
         checked,
         not_checked,
