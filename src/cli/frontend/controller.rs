@@ -19,7 +19,6 @@ use etcdha_workflow::frontend::local::{
 use jiff::Timestamp;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
-use tokio::time::MissedTickBehavior;
 
 use super::controller_client::{Listen, listen as listen_address};
 use super::log::Log;
@@ -30,11 +29,8 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
 
-/// How often the configuration and its certificates are polled for changes.
+/// How often the files are polled for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The same for the list of drained servers. Each restart of an apiserver waits for that twice.
-const DRAINS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often a worker that `node join` has set up asks for the masters.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
@@ -111,8 +107,9 @@ pub(super) fn run(args: &ControllerArgs, session: &Session, output: &Output) -> 
         let declared = declaration(target.frontend, trusted.ok());
         let drained = drained.unwrap_or_default();
         let mut log = Log::new(output);
+        let status = Arc::new(SharedStatus::default());
         let status_server = StatusOutput {
-            status: Arc::new(SharedStatus::default()),
+            status: Arc::clone(&status),
             listen: args.listen.address(),
         };
         let controller = look_after(
@@ -127,7 +124,7 @@ pub(super) fn run(args: &ControllerArgs, session: &Session, output: &Output) -> 
         );
         tokio::select! {
             done = controller => done.map_err(CliError::from)?,
-            never = watcher.watch(send) => never?,
+            never = watcher.watch(send, &status) => never?,
             () = follow(output), if may_follow => {}
         }
         Ok(ExitCode::Done)
@@ -249,16 +246,19 @@ struct Watcher<'a> {
 
 impl Watcher<'_> {
     /// Sends changes to the controller. Only returns on an error.
-    async fn watch(mut self, send: mpsc::Sender<Change>) -> Result<(), CliError> {
+    async fn watch(
+        mut self,
+        send: mpsc::Sender<Change>,
+        status: &SharedStatus,
+    ) -> Result<(), CliError> {
         let mut hangup = listen(SignalKind::hangup())?;
         let mut ticks = tokio::time::interval(POLL_INTERVAL);
-        let mut drain_ticks = tokio::time::interval(DRAINS_POLL_INTERVAL);
-        drain_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let (is_sighup, has_new_config) = tokio::select! {
                 _ = hangup.recv() => (true, self.declared.changed()),
                 _ = ticks.tick() => (false, self.declared.changed()),
-                _ = drain_ticks.tick() => (false, false),
+                // `frontend drain` asks for the report until that shows its change.
+                () = status.report_requests.notified() => (false, false),
             };
             let changed = (has_new_config, self.drains.changed());
             let all = is_sighup || self.has_error && changed != (false, false);

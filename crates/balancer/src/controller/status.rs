@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use etcdha_host::machine;
 use etcdha_model::{PlaneChoice, Scheduler, ServiceKey};
 use jiff::Timestamp;
+use tokio::sync::Notify;
 
 use super::event::Event;
 use super::health::{Health, Moment};
@@ -27,6 +28,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The controller's status, shared between the reconcile loop and the HTTP server.
 pub struct SharedStatus {
     lock: Mutex<Status>,
+    /// Notified whenever a client has fetched the report.
+    pub report_requests: Notify,
 }
 
 /// The data behind the mutex.
@@ -122,6 +125,7 @@ impl Default for SharedStatus {
         };
         Self {
             lock: Mutex::new(lock),
+            report_requests: Notify::new(),
         }
     }
 }

@@ -57,6 +57,7 @@ fn respond(status: &SharedStatus, path: &str) -> Option<Content> {
         }),
         "/metrics" => Some(render_families(&status.lock().metrics()).into()),
         "/status.json" => {
+            status.report_requests.notify_one();
             let report = status.lock().report(Timestamp::now());
             let body = serde_json::to_string_pretty(&report).ok()?;
             Some(Content {
