@@ -101,7 +101,7 @@ impl Cluster {
         let resembling = identity::resembling_this_machine(&self.spec);
         let ca = self.pki.ca.iter().flat_map(|ca| [&ca.cert, &ca.key]);
         let ca_nodes: Vec<_> = ca.filter_map(|path| Some(node_path(path)?.0)).collect();
-        let is_here = parallel_map(&self.members, |member| {
+        let is_here = |member: &MemberSpec| {
             let Some(target) = ssh::target_of(&self.spec, member) else {
                 return false;
             };
@@ -111,9 +111,14 @@ impl Cluster {
             let is_needed =
                 logins == Logins::All || !member.is_worker() || ca_nodes.contains(&member.name);
             is_needed && self.hosts.connect(&target).is_local()
-        });
-        for (member, is_here) in self.spec.members.iter_mut().zip(is_here) {
-            member.ssh.take_if(|_| is_here);
+        };
+        // The workers come last, so that they can fetch the program from a host that has it already.
+        let mut members = Vec::from_iter(&self.members);
+        members.sort_by_key(|member| member.is_worker());
+        let local = parallel_map(members, |it| is_here(it).then(|| it.name.clone()));
+        let local = Vec::from_iter(local.into_iter().flatten());
+        for member in &mut self.spec.members {
+            member.ssh.take_if(|_| local.contains(&member.name));
         }
         let here = identity::on_this_machine(&self.spec);
         for member in &self.members {
