@@ -107,8 +107,12 @@ fn measure(options: &CommonOptions, workers: usize) -> Result<Vec<Cost>> {
         Ok(())
     })?;
     hosts.use_link()?;
-    let costs = COMMANDS.iter().map(|command| cost(&hosts, command));
-    let costs = costs.collect::<Result<_>>()?;
+    let mut costs = Vec::new();
+    for command in COMMANDS {
+        let found @ [time, traffic, memory] = cost(&hosts, command)?;
+        eprintln!("  {workers} workers, {command}: {time:.1} s, {traffic:.2} MB, {memory:.0} MiB");
+        costs.push(found);
+    }
     // A run that skips hosts would be fast for the wrong reason.
     for name in &names {
         let script = format!("grep -q {ENDPOINT} /run/kubelet-server");
