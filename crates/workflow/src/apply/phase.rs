@@ -24,6 +24,9 @@ use crate::run::phases::{self, PlannedPhase};
 /// How long the Nodes that have just joined get to become ready.
 const NODES_READY: Duration = Duration::from_secs(120);
 
+/// How long an apiserver gets to pass its checks again. It may fail them while many nodes connect anew.
+const APISERVER_READY: Duration = Duration::from_secs(30);
+
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Phase {
@@ -84,6 +87,16 @@ impl Phase {
         Ok(observed)
     }
 
+    /// Returns how long the phase is planned again after a refusal that earlier phases may have caused.
+    fn patience_with(&self, refusal: RefusalId) -> Duration {
+        match (refusal, &self.work) {
+            // A new master is NotReady until the network plugin has started there.
+            (RefusalId::NodeAboutToFail, Work::Turns(_)) => NODES_READY,
+            (RefusalId::NoApiserver, _) => APISERVER_READY,
+            _ => Duration::ZERO,
+        }
+    }
+
     fn on_nodes(
         &self,
         stage: &Stage,
@@ -116,18 +129,21 @@ impl phases::Phase for Phase {
         &self,
         access: &ClusterAccess,
     ) -> Result<PlannedPhase<Summary>, ObserveError> {
-        if let Work::Nodes(stage) = &self.work {
-            return self.on_nodes(stage, &Box::pin(self.collect(stage)).await?, access);
-        }
         let begin = Instant::now();
         loop {
-            let planned = Box::pin(self.predict(access, &[])).await;
-            // A new master is NotReady until the network plugin has started there.
-            let may_pass = matches!(&planned, Err(ObserveError::Refused(refusal)) if refusal.id == RefusalId::NodeAboutToFail);
-            if !may_pass || !matches!(self.work, Work::Turns(_)) || begin.elapsed() > NODES_READY {
-                return planned;
+            let planned = match &self.work {
+                Work::Nodes(stage) => Box::pin(self.collect(stage))
+                    .await
+                    .and_then(|observed| self.on_nodes(stage, &observed, access)),
+                _ => Box::pin(self.predict(access, &[])).await,
+            };
+            match &planned {
+                Err(ObserveError::Refused(refusal))
+                    if begin.elapsed() < self.patience_with(refusal.id) => {}
+                _ => return planned,
             }
             sleep(INTERVAL).await;
+            self.request.spec.hosts.forget_answers();
         }
     }
 
