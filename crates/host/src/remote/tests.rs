@@ -196,8 +196,8 @@ fn a_log_is_searched_on_its_host_and_copied_without_its_zeros() {
     let (dir, (host, received)) = (tempfile::tempdir().unwrap(), metered_host());
     let mut segment = HEAD.to_vec();
     segment.resize(4 << 20, 0);
-    fs::write(dir.path().join("0.wal"), &segment).unwrap();
-    fs::write(dir.path().join("1.wal"), [0; 4096]).unwrap();
+    files::write_atomic(dir.path().join("0.wal"), &segment, 0o600).unwrap();
+    files::write_atomic(dir.path().join("1.wal"), &[0; 4096], 0o600).unwrap();
     let log = host.path(dir.path());
 
     let end = node::read_log_end(&log).unwrap().unwrap();
