@@ -134,6 +134,10 @@ impl Ending {
                     self.joined.extend(step.on.name().parse::<NodeName>());
                     found.push(BackupJobs);
                 }
+                // So is this one. The jobs would have followed.
+                Action::SetConfigMapServer(set) if set.is_kube_proxy() && set.from == set.to => {
+                    found.extend([KubeProxy, BackupJobs]);
+                }
                 Action::RemoveMember(remove) => {
                     self.removed.extend(remove.name.parse::<NodeName>());
                     found.extend([ClusterFile, Removals, BackupJobs]);
