@@ -214,8 +214,11 @@ fn was_to_stop_early(options: &Options) -> bool {
     continued.is_some_and(|receipt| !receipt.plan.steps.iter().any(ends_use))
 }
 
-/// Returns true if the continued run was killed in its last step, so that there is nothing left to do if no
-/// master has a record.
+/// Returns true if the continued run was killed in its last step or after it, so that no key is left to
+/// replace if no master has a record. A run that has itself continued such a one has only the ending.
 pub fn was_killed_at_its_end(options: &Options) -> bool {
-    ends_of(options).last() == Some(&true)
+    let is_record = |step: &Step| matches!(step.action, Action::RecordRotation(_));
+    let is_ending = |plan: &Plan| !plan.is_empty() && !plan.steps.iter().any(is_record);
+    let continued = options.interrupted.as_ref();
+    ends_of(options).last() == Some(&true) || continued.is_some_and(|it| is_ending(&it.plan))
 }

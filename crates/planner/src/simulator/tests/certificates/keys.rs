@@ -397,6 +397,26 @@ fn every_set_of_keys_is_replaced_in_one_run_or_in_two_and_shares_its_restarts() 
 }
 
 #[test]
+fn a_run_that_had_only_the_ending_left_is_not_followed_by_another_rotation() {
+    use crate::commands::cert_lifetime::keys::was_killed_at_its_end;
+    let model = prepared(&[Key::Ca]);
+    let mut plan = model.plan(&Options::default(), true);
+    let is_over = |plan: &Plan| {
+        let options = Options::default();
+        was_killed_at_its_end(&continuing(
+            &request(false),
+            &options,
+            plan,
+            model.inventory(),
+        ))
+    };
+    assert!(!is_over(&plan));
+    plan.steps
+        .retain(|step| matches!(step.action, Action::RestartProgram(_)));
+    assert!(is_over(&plan));
+}
+
+#[test]
 fn copies_of_tokens_stop_the_first_run_and_only_that() {
     for is_plugin in [false, true] {
         let keys = [Key::ServiceAccounts];
