@@ -39,7 +39,7 @@ fn install_first_member(first: &FirstMember, node: &Node) -> Result<(), StepErro
     if !names.iter().any(is_segment) {
         files::write_new(&path, segment, 0o600)?;
     }
-    // etcd does that for its own segments, so a recovery takes a shorter one for truncated.
+    // etcd allocates its own segments in full, so `recover` would take a shorter one for truncated.
     if stat::exists(&path)? {
         space::allocate(&path, SEGMENT_BYTES)?;
     }

@@ -24,7 +24,7 @@ use crate::run::phases::{self, PlannedPhase};
 /// How long the Nodes that have just joined get to become ready.
 const NODES_READY: Duration = Duration::from_secs(120);
 
-/// How long an apiserver gets to pass its checks again. It may fail them while many nodes connect anew.
+/// Longest wait for an apiserver to be ready again. It may fail its checks while many nodes reconnect.
 const APISERVER_READY: Duration = Duration::from_secs(30);
 
 const INTERVAL: Duration = Duration::from_secs(1);

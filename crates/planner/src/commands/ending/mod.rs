@@ -134,7 +134,7 @@ impl Ending {
                     self.joined.extend(step.on.name().parse::<NodeName>());
                     found.push(BackupJobs);
                 }
-                // So is this one. The jobs would have followed.
+                // An ending was killed while it restarted kube-proxy, before it came to the backup jobs.
                 Action::SetConfigMapServer(set) if set.is_kube_proxy() && set.from == set.to => {
                     found.extend([KubeProxy, BackupJobs]);
                 }

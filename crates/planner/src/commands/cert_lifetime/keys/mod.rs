@@ -215,7 +215,8 @@ fn was_to_stop_early(options: &Options) -> bool {
 }
 
 /// Returns true if the continued run was killed in its last step or after it, so that no key is left to
-/// replace if no master has a record. A run that has itself continued such a one has only the ending.
+/// replace if no master has a record. If a run was killed after its last step, the one that continues it
+/// has only the steps of the ending, and may be killed too.
 pub fn was_killed_at_its_end(options: &Options) -> bool {
     let is_record = |step: &Step| matches!(step.action, Action::RecordRotation(_));
     let is_ending = |plan: &Plan| !plan.is_empty() && !plan.steps.iter().any(is_record);
