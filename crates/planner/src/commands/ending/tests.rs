@@ -319,3 +319,13 @@ fn a_backup_carries_no_edit_that_nobody_has_applied() {
         cluster.etcd
     );
 }
+
+#[test]
+fn a_restart_of_kube_proxy_that_was_killed_is_due_again() {
+    let older = ["kube-system/kube-proxy-abcde".to_owned()];
+    let killed = restart_kube_proxy(&stock(), &older);
+    assert!(!killed.is_empty());
+    let mut ending = Ending::default();
+    ending.add(&killed, &spec_with_endpoint(), false);
+    assert!(ending.dependents.contains(&Dependent::KubeProxy));
+}
