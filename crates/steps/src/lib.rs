@@ -9,6 +9,7 @@ mod actions;
 mod apiserver;
 mod batches;
 pub mod certificate_file;
+mod ending;
 pub mod former_names;
 pub mod key_rotation;
 mod plan;
@@ -20,6 +21,7 @@ mod transient;
 pub use actions::*;
 pub use apiserver::{ApiClient, ApiserverTarget, CredentialFiles, EtcdUse};
 pub use batches::{batches, batches_of, in_batches, together};
+pub use ending::{Dependent, Ending};
 pub use plan::{
     CreatedFile, DataReplacement, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile,
     Reversibility, Step, VotersAfter,

@@ -13,7 +13,7 @@ use jiff::tz::Offset;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::{Action, DependsOn, Outcome, Plan, Reversibility, Step};
+use crate::{Action, DependsOn, Ending, Outcome, Plan, Reversibility, Step};
 
 /// How the name of a receipt begins.
 const TIME_IN_NAME: &str = "%Y-%m-%dT%H-%M-%S%.3fZ";
@@ -74,6 +74,9 @@ pub struct Receipt {
     /// The indices of the steps with which a new phase begins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub phases: Vec<usize>,
+    /// What has to follow its own steps, and those of the runs that it continues.
+    #[serde(default, skip_serializing_if = "Ending::is_empty")]
+    pub ending: Ending,
     pub plan: Plan,
     /// One record per step.
     pub steps: Vec<StepRecord>,
@@ -246,6 +249,7 @@ impl Receipt {
             result: None,
             request: None,
             phases: Vec::new(),
+            ending: Ending::default(),
             steps: vec![StepRecord::default(); plan.steps.len()],
             plan,
         }

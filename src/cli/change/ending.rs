@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, FromArgMatches};
 use etcdha_engine::Events;
-use etcdha_planner::commands::ending::Ending;
+use etcdha_steps::Ending;
 use etcdha_workflow::apply::ending::EndingRun;
 use etcdha_workflow::run::{ActiveRun, RunError};
 
@@ -30,7 +30,7 @@ impl<'a> Change<'a> {
         work: impl AsyncFnOnce(ActiveRun<'a>, &dyn Events) -> Result<(ActiveRun<'a>, T), RunError>,
     ) -> Result<Changed<Finished<T>>, CliError> {
         let ending = self.run.ending_of(&self.scope, &self.plan);
-        let session = self.session.filter(|_| !ending.dependents.is_empty());
+        let session = self.session.filter(|_| !ending.is_empty());
         let is_work_done = self.plan.is_empty();
         if let Some(session) = session {
             if !is_work_done {

@@ -16,12 +16,12 @@ use etcdha_planner::commands::apply::facts::no_apiserver;
 use etcdha_planner::commands::ending::kubeadm::{
     MasterPods, ReleaseEdit, plan_etcd_servers, plan_settings,
 };
-use etcdha_planner::commands::ending::{self, Dependent, Ending};
+use etcdha_planner::commands::ending::{self, entries};
 use etcdha_planner::guards::known::unreadable;
 use etcdha_planner::kubeadm_config::unread;
 use etcdha_planner::kubeadm_config::update::Observed;
 use etcdha_planner::member_files::etcd_manifest;
-use etcdha_steps::{KUBELET_CONF, Plan, UpdateKubeadmConfig};
+use etcdha_steps::{Dependent, Ending, KUBELET_CONF, Plan, UpdateKubeadmConfig};
 
 use super::{ApplyRequest, observe, setup, survey};
 use crate::answering;
@@ -272,7 +272,8 @@ async fn changed_entries(
     if !staying.is_empty() {
         access = access.with_endpoints(staying);
     }
-    Ok(ending.changed_entries(spec, &observe_settled(&access).await?))
+    let view = observe_settled(&access).await?;
+    Ok(entries::changed(ending, spec, &view))
 }
 
 fn cause_if_rolled_back(error: &RunError) -> Option<String> {

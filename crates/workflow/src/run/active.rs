@@ -57,6 +57,7 @@ impl Run {
         });
         receipt.is_repair = is_repair;
         receipt.is_by_doctor = self.invocation.is_repair;
+        receipt.ending = std::mem::take(&mut locked(&self.ending));
         scope.record_in(&mut receipt);
         locked(&self.baseline).ignore(receipt.file_name());
         let journal = Journal::begin(receipt, &self.receipts(), copies);

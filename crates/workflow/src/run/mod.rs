@@ -19,8 +19,7 @@ mod scope;
 mod unfinished;
 
 use etcdha_model::request::Query;
-use etcdha_planner::commands::ending::Ending;
-use etcdha_planner::commands::repair;
+use etcdha_planner::commands::{ending, repair};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, Once, OnceLock};
 use std::time::Duration;
@@ -33,7 +32,7 @@ use etcdha_host::lock::{LockError, RunLock, holder};
 use etcdha_host::trust::{InsecurePermissions, ensure_trusted};
 use etcdha_host::{Hosts, locked, machine};
 use etcdha_model::RefusalId;
-use etcdha_steps::{ClusterRecord, Plan, Receipt, Request, RunResult};
+use etcdha_steps::{ClusterRecord, Ending, Plan, Receipt, Request, RunResult};
 pub use scope::Scope;
 pub use unfinished::Unfinished;
 
@@ -70,6 +69,8 @@ pub struct Run {
     unfinished: OnceLock<Option<Unfinished>>,
     /// The `command` of the plan that was checked last.
     planned: Mutex<Option<String>>,
+    /// What has to follow the next plan that is applied.
+    ending: Mutex<Ending>,
     /// The run that this one continues is closed only once.
     closing: Once,
 }
@@ -125,6 +126,7 @@ impl Run {
             pending: Mutex::default(),
             unfinished: OnceLock::new(),
             planned: Mutex::default(),
+            ending: Mutex::default(),
             closing: Once::new(),
         }
     }
@@ -232,19 +234,27 @@ impl Run {
         found.map(|it| &it.receipt).filter(|it| self.continues(it))
     }
 
-    /// Returns what depends on a plan, and on the run that it continues. A repair changes only what is
-    /// broken, so it has no ending.
+    /// Returns what depends on a plan, and on the runs that it continues. The plan's receipt will record
+    /// that. A repair changes only what is broken, so it has no ending.
     pub fn ending_of(&self, scope: &Scope, plan: &Plan) -> Ending {
-        let mut ending = Ending::default();
-        let is_due = scope.cluster_record().is_some() && !self.is_by_doctor();
-        if let Some(spec) = self.declared.get().filter(|_| is_due) {
+        let mut due = Ending::default();
+        let has_ending = scope.cluster_record().is_some() && !self.is_by_doctor();
+        if let Some(spec) = self.declared.get().filter(|_| has_ending) {
             *locked(&self.planned) = Some(plan.command.clone());
-            let earlier = self.interrupted().map(|receipt| &receipt.plan);
-            for plan in earlier.into_iter().chain([plan]) {
-                ending.add(plan, spec, self.edits_file(plan));
+            if let Some(earlier) = self.interrupted() {
+                due.clone_from(&earlier.ending);
+                // Its later phases may have gained steps since then, and 0.4.0 recorded no ending.
+                ending::add(
+                    &mut due,
+                    &earlier.plan,
+                    spec,
+                    self.edits_file(&earlier.plan),
+                );
             }
+            ending::add(&mut due, plan, spec, self.edits_file(plan));
         }
-        ending
+        locked(&self.ending).clone_from(&due);
+        due
     }
 
     /// Checks that a plan may be applied, before it is shown.
@@ -429,7 +439,7 @@ impl From<FileError> for RunError {
 #[cfg(test)]
 mod tests {
     use etcdha_engine::{load_receipt, store_receipt};
-    use etcdha_steps::MemberRecord;
+    use etcdha_steps::{Action, Dependent, Disarm, MemberRecord, SetService, Step, StepState};
     use jiff::Timestamp;
 
     use super::*;
@@ -466,5 +476,44 @@ mod tests {
         store(2);
         let refused = run.lock_unchanged(&scope, "member update");
         std::assert_matches!(refused, Err(RunError::Stale(_)));
+    }
+
+    #[test]
+    fn the_ending_stays_due_however_many_runs_are_killed() {
+        let state = tempfile::tempdir().unwrap();
+        let cluster = Cluster::new(etcdha_examples::spec_with_endpoint(), Hosts::default());
+        let scope = Scope::cluster(&cluster);
+        let ending_of_killed_run = |actions: Vec<Action>| {
+            let step = |action| Step::new(&cluster.members[0].name, action);
+            let mut invocation = Invocation::default();
+            invocation.request.command = "etcd disarm".into();
+            let plan = Plan {
+                command: invocation.request.command.clone(),
+                steps: actions.into_iter().map(step).collect(),
+                ..Plan::default()
+            };
+            let run = Run::new(invocation, state.path().to_owned());
+            run.attach(&cluster);
+            let ending = run.ending_of(&scope, &plan);
+            let path = run.begin(&scope, plan, None).unwrap().receipt().to_owned();
+            let mut receipt = load_receipt(&path).unwrap();
+            receipt.steps[0].state = StepState::Started;
+            store_receipt(&receipt, &path).unwrap();
+            Vec::from_iter(ending.dependents)
+        };
+        let start = Action::SetService(SetService {
+            unit: "kubelet".into(),
+            runs: true,
+            at_boot: false,
+            release: None,
+        });
+        let kinds = vec!["NOSPACE".to_owned()];
+        let first = vec![start.clone(), Action::Disarm(Disarm { kinds })];
+        let due = [Dependent::KubeadmConfig];
+        assert_eq!(ending_of_killed_run(first), due);
+        // Nothing depends on the step of the later runs.
+        for _ in 0..3 {
+            assert_eq!(ending_of_killed_run(vec![start.clone()]), due);
+        }
     }
 }

@@ -10,30 +10,27 @@ use etcdha_inventory::nodes::is_node;
 use etcdha_manifest::cluster_file_edit::{with_changed_member, with_new_member};
 use etcdha_model::etcd::ClusterView;
 use etcdha_model::{ClusterSpec, MemberSpec, MemberState, NodeName, Role};
+use etcdha_steps::Ending;
 
-use super::Ending;
-
-impl Ending {
-    /// Returns the entries that differ from what the command has made of their hosts. A member may have
-    /// had the name of another host's entry, so the member list decides.
-    pub fn changed_entries(&self, file: &ClusterSpec, view: &ClusterView) -> Vec<MemberSpec> {
-        let changed = file.entries().filter_map(|entry| {
-            let is_member = view.members.iter().any(|it| is_listed_as(file, entry, it));
-            let is_among = |names: &BTreeSet<NodeName>| names.contains(&entry.name);
-            let mut new = entry.clone();
-            if is_member {
-                new.state
-                    .take_if(|_| entry.is_absent() && is_among(&self.joined));
-            } else if is_among(&self.reset) || (is_among(&self.removed) && !is_node(entry)) {
-                new.state = Some(MemberState::Absent);
-            } else if is_among(&self.removed) && file.is_leaving(entry) {
-                new.roles.remove(&Role::Etcd);
-                new.topology = None;
-            }
-            (new != *entry).then_some(new)
-        });
-        changed.collect()
-    }
+/// Returns the entries that differ from what the command has made of their hosts. A member may have
+/// had the name of another host's entry, so the member list decides.
+pub fn changed(ending: &Ending, file: &ClusterSpec, view: &ClusterView) -> Vec<MemberSpec> {
+    let changed = file.entries().filter_map(|entry| {
+        let is_member = view.members.iter().any(|it| is_listed_as(file, entry, it));
+        let is_among = |names: &BTreeSet<NodeName>| names.contains(&entry.name);
+        let mut new = entry.clone();
+        if is_member {
+            new.state
+                .take_if(|_| entry.is_absent() && is_among(&ending.joined));
+        } else if is_among(&ending.reset) || (is_among(&ending.removed) && !is_node(entry)) {
+            new.state = Some(MemberState::Absent);
+        } else if is_among(&ending.removed) && file.is_leaving(entry) {
+            new.roles.remove(&Role::Etcd);
+            new.topology = None;
+        }
+        (new != *entry).then_some(new)
+    });
+    changed.collect()
 }
 
 /// Returns the text of a cluster file that has these entries, and keeps all else. Of an entry that it has

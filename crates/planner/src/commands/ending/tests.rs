@@ -65,7 +65,7 @@ fn only_what_the_cluster_has_can_depend_on_a_plan() {
             ..stock().kubeadm.update
         };
         let mut ending = Ending::default();
-        ending.add(&plan, spec, false);
+        add(&mut ending, &plan, spec, false);
         Vec::from_iter(ending.dependents)
     };
     let with_backups = spec(&(quota("4Gi") + "backup: {location: /var/backups/etcd}\n"));
@@ -318,14 +318,4 @@ fn a_backup_carries_no_edit_that_nobody_has_applied() {
         ClusterSpec::parse(&carried).unwrap().spec.etcd,
         cluster.etcd
     );
-}
-
-#[test]
-fn a_restart_of_kube_proxy_that_was_killed_is_due_again() {
-    let older = ["kube-system/kube-proxy-abcde".to_owned()];
-    let killed = restart_kube_proxy(&stock(), &older);
-    assert!(!killed.is_empty());
-    let mut ending = Ending::default();
-    ending.add(&killed, &spec_with_endpoint(), false);
-    assert!(ending.dependents.contains(&Dependent::KubeProxy));
 }

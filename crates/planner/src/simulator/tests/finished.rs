@@ -8,7 +8,7 @@ use etcdha_inventory::nodes::is_node;
 use etcdha_steps::Plan;
 
 use crate::commands::add::postponed_restart;
-use crate::commands::ending::Ending;
+use crate::commands::ending::{self, entries};
 use crate::examine::doctor::Examination;
 use crate::findings::{Danger, FindingId};
 
@@ -33,10 +33,10 @@ fn open_work(inventory: &Inventory) -> BTreeSet<String> {
 
 #[track_caller]
 pub(super) fn assert_finished(start: &Inventory, plan: &Plan, end: &Inventory) {
-    let (mut end, mut ending) = (end.clone(), Ending::default());
+    let (mut end, mut ending) = (end.clone(), etcdha_steps::Ending::default());
     let spec = end.declared.as_mut().unwrap();
-    ending.add(plan, spec, false);
-    for entry in ending.changed_entries(spec, end.etcd.known().unwrap()) {
+    ending::add(&mut ending, plan, spec, false);
+    for entry in entries::changed(&ending, spec, end.etcd.known().unwrap()) {
         end.hosts.retain(|host| host.name != entry.name);
         spec.set_entry(entry);
     }
