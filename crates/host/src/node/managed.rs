@@ -1,15 +1,14 @@
 //! A node, and its manifests, data and processes.
 
-use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use etcdha_formats::datadir::WalIdentity;
-pub use etcdha_formats::datadir::wal::ClientWrites;
-use etcdha_formats::datadir::wal::{SEGMENT_NAME, client_writes, log_end};
+use etcdha_formats::datadir::wal::log_end;
 use etcdha_model::host::{DataDirState, HOST_STATE};
 use etcdha_model::{ClusterId, MemberId, NodeName};
 
+use super::log_segments;
 use crate::files::{self, FileError};
 use crate::processes::{self, Process};
 use crate::{Host, HostPath, space, stat};
@@ -145,8 +144,7 @@ impl Node {
         /// Enough for the first entry: etcd accepts requests of 1.5 MiB by default.
         const HEAD_BYTES: usize = 2 << 20;
         let log = self.path(host_path);
-        let mut names = files::list(&log)?;
-        names.retain(|name| name.ends_with(".wal"));
+        let names = log_segments(&log)?;
         let [only] = &names[..] else { return Ok(false) };
         let head = files::read_part(log.join(only), 0, HEAD_BYTES)?;
         Ok(matches!(log_end(&head[..]), Ok(None)))
@@ -195,41 +193,12 @@ impl Node {
     }
 }
 
-/// Reads a log on this machine or a mount, newest segment first, up to the first segment that has
-/// a client write.
-///
-/// # Errors
-/// The log can't be listed or read.
-pub fn read_client_writes(log: &Path) -> Result<ClientWrites, FileError> {
-    let mut names = files::list(log)?;
-    names.retain(|name| name.ends_with(".wal"));
-    let mut is_intact = true;
-    for name in names.iter().rev() {
-        let path = log.join(name);
-        let file = BufReader::with_capacity(1 << 20, files::open_regular(&path)?);
-        let mut found = client_writes(file).map_err(|source| FileError {
-            action: "read",
-            path,
-            source,
-        })?;
-        is_intact &= found.is_complete;
-        if found.last.is_some() || name == SEGMENT_NAME {
-            found.is_complete = is_intact && name == SEGMENT_NAME;
-            return Ok(found);
-        }
-    }
-    Ok(ClientWrites::default())
-}
-
 /// The ids in the oldest readable WAL segment below `wal`.
 pub(super) fn identity(wal: &HostPath) -> Result<Option<WalIdentity>, FileError> {
     if !stat::is_dir(wal)? {
         return Ok(None);
     }
-    for name in files::list(wal)?
-        .iter()
-        .filter(|name| name.ends_with(".wal"))
-    {
+    for name in log_segments(wal)? {
         let head = files::read_part(wal.join(name), 0, WalIdentity::HEAD_BYTES)?;
         if let Ok(identity) = WalIdentity::read(&head) {
             return Ok(Some(identity));

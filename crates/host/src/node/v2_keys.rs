@@ -1,11 +1,11 @@
 //! Reads a member's keys of the v2 API from its data directory, whether or not it runs.
 
-use std::io::BufReader;
 use std::path::Path;
 
 use etcdha_formats::datadir::wal::apply_v2_requests;
 use etcdha_formats::datadir::{V2Keys, read_snap};
 
+use super::member_log::{log_segments, read_segment};
 use crate::files::{self, FileError};
 
 /// Returns the top-level keys that the `.snap` files and the log in these local directories show.
@@ -15,18 +15,13 @@ use crate::files::{self, FileError};
 /// A directory can't be listed, or a file can't be read.
 pub fn read_v2_keys(snap_dir: &Path, log_dir: &Path) -> Result<Vec<String>, FileError> {
     let mut keys = newest_snap(snap_dir)?;
-    let mut segments = files::list(log_dir)?;
-    segments.retain(|name| name.ends_with(".wal"));
+    let segments = log_segments(log_dir)?;
     let begins_before_snap =
         |name: &String| first_index(name).is_some_and(|index| index <= keys.snap_index());
     let first_needed = segments.iter().rposition(begins_before_snap).unwrap_or(0);
     for name in &segments[first_needed..] {
-        let path = log_dir.join(name);
-        let segment = BufReader::with_capacity(1 << 20, files::open_regular(&path)?);
-        apply_v2_requests(segment, &mut keys).map_err(|source| FileError {
-            action: "read",
-            path,
-            source,
+        read_segment(&log_dir.join(name), |segment| {
+            apply_v2_requests(segment, &mut keys)
         })?;
     }
     Ok(keys.into_paths())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::{self, ClusterAccess, Connection};
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{Node, members_in, read_log_end};
+use etcdha_host::node::{Node, log_segments, members_in, read_log_end};
 use etcdha_host::parallel_map;
 use etcdha_inventory::Part;
 use etcdha_inventory::recovering::{RecoveryObservation, Survivor};
@@ -164,7 +164,7 @@ fn survivor(node: &Node, found: &MemberFiles) -> Result<Result<Survivor, String>
     let database = node.path(snap_dir.join("db"));
     let log_dir = node.path(found.log_dir());
     let members = members_in(&database)?.unwrap_or_default();
-    let has_log = files::list(&log_dir)?.iter().any(|it| it.ends_with(".wal"));
+    let has_log = !log_segments(&log_dir)?.is_empty();
     if members.is_empty() && !has_log {
         return Ok(Err(format!("{} holds no member", found.data_dir.display())));
     }

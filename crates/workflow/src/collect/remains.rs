@@ -6,7 +6,7 @@ use etcdha_engine::{data_damage, is_lost};
 use etcdha_formats::datadir::DATABASE;
 use etcdha_host::data_search::data_directories;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::Node;
+use etcdha_host::node::{Node, log_segments};
 use etcdha_host::{stat, systemd};
 use etcdha_inventory::backup_files::{ETCD_MANIFEST, KUBELET_CONFIG};
 use etcdha_inventory::host_files::NamedMemberFiles;
@@ -150,9 +150,7 @@ fn read_data(node: &Node, log: &Path, remains: &mut MemberRemains) -> Result<(),
         .stored
         .as_ref()
         .is_some_and(|it| !it.members.is_empty());
-    let has_segment = files::list(node.path(log))?
-        .iter()
-        .any(|it| it.ends_with(".wal"));
+    let has_segment = !log_segments(node.path(log))?.is_empty();
     let has_entries = has_segment && !(remains.owner.is_some() && node.is_log_blank(log)?);
     // Only a database that can be read shows that it is the empty one which etcd makes at its start.
     let is_unreadable =

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::find_service;
+use etcdha_host::node::{find_service, log_segments};
 use etcdha_host::stat;
 use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::backup_files::ETCD_MANIFEST;
@@ -182,8 +182,7 @@ impl Listing<'_> {
         }
         let mut segments = Vec::new();
         if setup.unit.is_some() {
-            segments = files::list(node.path(&log))?;
-            segments.retain(|name| name.ends_with(".wal"));
+            segments = log_segments(node.path(&log))?;
         }
         let segments = segments.iter().map(|name| (log.join(name), None));
         let examined = [
