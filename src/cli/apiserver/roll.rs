@@ -305,7 +305,7 @@ pub(in crate::cli) fn rows(
             step.on.name() == node && matches!(step.action, Action::ProveWriteThrough(_))
         });
         verifications.find_map(|(_, outcome)| match outcome {
-            StepOutcome::Noted { text } => Some(text.clone()),
+            StepOutcome::Noted { text } => Some(format!("{node}: {text}")),
             _ => None,
         })
     };

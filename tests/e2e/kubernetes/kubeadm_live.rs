@@ -155,10 +155,8 @@ fn killed_at_the_apiserver(masters: &Masters, words: &[&str]) {
         run.kill();
     }
     let finished = masters.run_expecting(0, words);
-    assert!(
-        finished.stderr.contains("a write through it"),
-        "{finished:?}"
-    );
+    let verified = "\n    m2: an object written through it is in etcd";
+    assert!(finished.stderr.contains(verified), "{finished:?}");
 }
 
 /// The only member that m2's apiserver uses loses its disk.

@@ -75,9 +75,7 @@ async fn verify(
     let check = async || {
         Ok(
             match attempt(&object, &access, &others, node, etcd).await? {
-                Attempt::Verified(text) => Ok(Outcome::Noted {
-                    text: format!("{}: {text}", target.name),
-                }),
+                Attempt::Verified(text) => Ok(Outcome::Noted { text }),
                 Attempt::Forbidden(why) => {
                     refused += 1;
                     if refused >= MAX_DENIALS {
@@ -223,9 +221,8 @@ async fn write_directly(
         .retry(StepError::is_transient, attempt)
         .await?;
     let text = format!(
-        "{}: {why}, so a key of our own stood in: written and read through {servers} etcd servers \
-         with the apiserver's own certificate",
-        node.name
+        "{why}, so a key of our own stood in: written and read through {servers} etcd servers \
+         with the apiserver's own certificate"
     );
     Ok(Outcome::Noted { text })
 }
