@@ -93,8 +93,10 @@ fn kubeadm_config_follows_the_members(masters: &Masters) {
         ["configmap", "kubeadm-config", "--namespace=kube-system"],
     );
     let urls = masters.urls(&["m1", "e1"]).replace(',', "\n    - ");
-    let text =
-        format!("etcd:\n  external:\n    endpoints:\n    - {urls}\nkind: ClusterConfiguration\n");
+    let text = format!(
+        "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n\
+         etcd:\n  external:\n    endpoints:\n    - {urls}\n"
+    );
     let patch = serde_json::json!({"data": {"ClusterConfiguration": text}}).to_string();
     kubectl
         .run(&[&["patch"], &map[..], &["--patch", &patch]].concat())
