@@ -281,7 +281,7 @@ async fn warn_of_older_pods(command: &Maintenance<'_>, were_restarted: bool, out
         Err(error) => Some(etcd::observe_error(error).one_line()),
     };
     if let Some(warning) = warning {
-        output.left_work(sanitize(&warning));
+        output.left_work(&warning);
     }
 }
 

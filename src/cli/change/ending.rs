@@ -11,7 +11,7 @@ use etcdha_workflow::run::{ActiveRun, RunError};
 use super::{Change, Changed, Finished};
 use crate::cli::args::EtcdArgs;
 use crate::cli::error::CliError;
-use crate::cli::output::{Output, sanitize};
+use crate::cli::output::Output;
 use crate::cli::session::Session;
 use crate::cli::{apply, cluster_source, etcd};
 
@@ -60,7 +60,7 @@ impl<'a> Change<'a> {
             };
             active.finish(events);
             for warning in warnings {
-                output.left_work(sanitize(&warning));
+                output.left_work(&warning);
             }
             Ok(result)
         });

@@ -13,7 +13,7 @@ use super::{add, remove};
 use crate::cli::change::{Change, Changed, Scope, checking};
 use crate::cli::error::CliError;
 use crate::cli::etcd;
-use crate::cli::output::{Output, sanitize};
+use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
@@ -38,7 +38,7 @@ pub(in crate::cli) fn run(
             Scope::cluster(spec),
         );
         let change = change.with_targets(planned.targets.clone());
-        let postponed = postponed_restart(&planned.plan).map(|reason| sanitize(reason).to_string());
+        let postponed = postponed_restart(&planned.plan).cloned();
         let (results, receipt) = if planned.plan.is_empty() {
             // Without steps, each phase still reports what it has found.
             if let Changed::DryRun = change.run(Context::default(), output).await? {
@@ -75,7 +75,7 @@ pub(in crate::cli) fn run(
                         receipt: shown,
                     })?;
                     if let Some(warning) = master_without_member(spec, summary) {
-                        output.left_work(warning);
+                        output.left_work(&warning);
                     }
                 }
                 Summary::Clean(summary) => {
@@ -87,7 +87,7 @@ pub(in crate::cli) fn run(
             }
         }
         if let Some(reason) = postponed {
-            output.left_work(reason);
+            output.left_work(&reason);
         }
         Ok(still_prepared)
     })?

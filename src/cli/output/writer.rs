@@ -15,7 +15,7 @@ use super::json;
 use super::page::Page;
 use super::progress::Progress;
 use super::report::Report;
-use super::style::{Style, colour_marks, sanitize_page};
+use super::style::{Style, colour_marks, sanitize, sanitize_page};
 use crate::cli::args::ChangeArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -150,9 +150,10 @@ impl Output {
             .fetch_or(change.exit_code, Ordering::Relaxed);
     }
 
-    /// Warns of work that is left for the operator, so that the command does not exit with 0.
-    pub(in crate::cli) fn left_work(&self, warning: impl Display) {
-        self.warn(warning);
+    /// Warns of work that is left for the operator, so that the command does not exit with 0. The
+    /// advice may have a line of its own.
+    pub(in crate::cli) fn left_work(&self, warning: &str) {
+        self.warn(Vec::from_iter(warning.lines().map(sanitize)).join("\n"));
         self.has_left_work.store(true, Ordering::Relaxed);
     }
 
