@@ -149,7 +149,9 @@ fn read_all(proc: &Path, program: &str) -> Option<Vec<Process>> {
     let read = |pid: u32| read_one(&proc.join(pid.to_string()), pid);
     let is_wanted = |process: &Process| {
         let mut heads = process.argv.iter().take(2);
-        heads.any(|arg| arg.rsplit('/').next() == Some(program))
+        // Another thread or another etcdha may be asking the program for its release.
+        let prints_version = process.argv.last().is_some_and(|arg| arg == "--version");
+        !prints_version && heads.any(|arg| arg.rsplit('/').next() == Some(program))
     };
     let uptime = fs::read_to_string(proc.join("uptime")).unwrap_or_default();
     let uptime: Option<u64> = uptime.split('.').next().and_then(|it| it.parse().ok());
@@ -290,7 +292,11 @@ mod tests {
                 .iter()
                 .any(|p| p.pid == std::process::id())
         );
-        for (pid, line) in [("12", "/bin/kube-apiserver\0--v=2\0"), ("13", "sleep\0")] {
+        for (pid, line) in [
+            ("12", "/bin/kube-apiserver\0--v=2\0"),
+            ("13", "sleep\0"),
+            ("14", "/bin/kube-apiserver\0--version\0"),
+        ] {
             let path = root.path().join("proc").join(pid).join("cmdline");
             files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
             files::write_atomic(&path, line.as_bytes(), 0o644).unwrap();

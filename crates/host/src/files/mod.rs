@@ -186,7 +186,8 @@ pub fn read_part(
     read().map_err(failed("read", path))
 }
 
-/// True if a process holds a lock on the file (flock(2)); false if the file does not exist.
+/// True if a process holds an exclusive lock on the file (flock(2)), as etcd does on its database; false
+/// if the file does not exist. It asks for a shared lock, so that two such checks don't see each other.
 ///
 /// # Errors
 /// It can't be opened or locked.
@@ -197,7 +198,7 @@ pub fn is_locked(path: impl Into<HostPath>) -> Result<bool, FileError> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(failed("open", path)(error)),
         };
-        match file.try_lock() {
+        match file.try_lock_shared() {
             Ok(()) => Ok(false),
             Err(TryLockError::WouldBlock) => Ok(true),
             Err(TryLockError::Error(error)) => Err(failed("lock", path)(error)),
@@ -500,5 +501,14 @@ mod tests {
         assert_eq!(mode_of(&path), 0o700);
         assert_eq!(read_optional(path.join("none")).unwrap(), None);
         remove(path.join("none")).unwrap();
+    }
+
+    #[test]
+    fn only_an_exclusive_lock_counts_as_a_lock() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().lock_shared().unwrap();
+        assert!(!is_locked(file.path()).unwrap());
+        file.as_file().lock().unwrap();
+        assert!(is_locked(file.path()).unwrap());
     }
 }
