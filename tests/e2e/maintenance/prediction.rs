@@ -76,6 +76,8 @@ fn the_simulator_predicts_what_is_collected_after_each_command() {
     let hosts = &cluster.hosts;
     etcdha(hosts, 0, "member move-leader e1 --yes");
     edit(hosts, "etcdha.yaml", "Bytes: 8Gi", "Bytes: 1Gi");
+    let file = hosts.file("etcdha.yaml");
+    let with_all_hosts = fs::read(&file).unwrap();
     let mut before = collect(hosts);
     for command in [
         "member move-leader e3",
@@ -88,7 +90,11 @@ fn the_simulator_predicts_what_is_collected_after_each_command() {
         for step in &latest_receipt(hosts).plan.steps {
             simulator.apply(step);
         }
+        // A removal declares its host as absent, and `doctor` would then not list its process.
+        let edited = fs::read(&file).unwrap();
+        fs::write(&file, &with_all_hosts).unwrap();
         let after = collect(hosts);
+        fs::write(&file, edited).unwrap();
         assert_ne!(
             describe(&after, &before),
             describe(&before, &before),
