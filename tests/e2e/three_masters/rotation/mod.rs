@@ -277,7 +277,7 @@ fn all_keys_are_replaced_while_a_pod_writes() {
         "{said}\nThe rotation took {:.0?}, and a rolling restart {rolling_restart:.0?}.",
         begin.elapsed()
     );
-    assert!(said.contains("off.\nTo restart them within"), "{said}");
+    assert!(said.contains("off. To restart them within"), "{said}");
 
     let writes = writer.stop();
     println!("{writes:?}");
