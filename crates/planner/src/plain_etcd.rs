@@ -42,6 +42,16 @@ pub fn for_new_cluster(spec: &ClusterSpec, can_sign: bool) -> EtcdSettings {
     added
 }
 
+/// Returns the setting that keeps applications from the peer port, if this etcd is without Kubernetes and
+/// `present` has none for that.
+pub(crate) fn lacking_peer_name(
+    spec: &ClusterSpec,
+    present: &EtcdSettings,
+) -> Option<(String, String)> {
+    let lacking = lacking_in(spec, present).find(|(flag, _)| flag == PEER_NAME_FLAG);
+    lacking.filter(|_| spec.control_planes().next().is_none())
+}
+
 /// The path of the revocation list on the hosts of a new cluster.
 pub fn default_list(spec: &ClusterSpec) -> PathBuf {
     ca_in(&spec.pki.host_dir, spec).with_extension("crl")

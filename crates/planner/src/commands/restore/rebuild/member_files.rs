@@ -22,14 +22,16 @@ use etcdha_steps::{FileToPut, Step};
 use super::{FilesFrom, RebuildRequest};
 use crate::commands::restore::disk::{Disk, to_put};
 use crate::member_files::{ca_in, chown_to_service, pair_in};
-use crate::plain_etcd::default_list;
+use crate::plain_etcd::{default_list, lacking_peer_name};
 
 /// Adds the old members' flags for those files to `spec` and to the text of its file, unless it has
-/// them. Returns what the operator should know.
+/// them. If the rebuild `issues_certificates`, an etcd without Kubernetes also refuses applications at
+/// its peer port, as a new one does. Returns what the operator should know.
 pub(super) fn declare(
     spec: &mut ClusterSpec,
     text: &mut String,
     backup: &OpenedFiles,
+    issues_certificates: bool,
 ) -> Result<Vec<String>, Refusal> {
     let declared = settings_of(&spec.etcd.extra_args);
     let mut added = backup
@@ -56,29 +58,45 @@ pub(super) fn declare(
                 .to_owned(),
         );
     }
+    let as_flags = |settings: &EtcdSettings| {
+        let flags = settings
+            .iter()
+            .map(|(flag, value)| format!("--{flag}={value}"));
+        Vec::from_iter(flags).join(" ")
+    };
+    if !added.is_empty() {
+        let flags = as_flags(&added);
+        notes.push(format!(
+            "The old members ran with {flags}, so etcd.extraArgs gets that too."
+        ));
+    }
+    let mut all = declared;
+    all.extend(added.clone());
+    if issues_certificates && let Some((flag, name)) = lacking_peer_name(spec, &all) {
+        notes.push(format!(
+            "The peer port would accept applications, so etcd.extraArgs gets --{flag}={name}."
+        ));
+        added.insert(flag.clone(), name.clone());
+        all.insert(flag, name);
+    }
     if added.is_empty() {
         return Ok(notes);
     }
-    let flags = added
-        .iter()
-        .map(|(flag, value)| format!("--{flag}={value}"));
-    let flags = Vec::from_iter(flags).join(" ");
-    let all: EtcdSettings = declared.into_iter().chain(added).collect();
     let edited = with_extra_args(text, &all).and_then(|edited| {
         let arguments = ClusterSpec::parse(&edited).ok()?.spec.etcd.extra_args;
         (settings_of(&arguments) == all).then_some((edited, arguments))
     });
     (*text, spec.etcd.extra_args) = edited.ok_or_else(|| {
-        let what = format!("the old members ran with {flags}, which the cluster file lacks");
+        let what = format!(
+            "the new members need {}, which the cluster file lacks",
+            as_flags(&added)
+        );
         Refusal::new(
             RefusalId::ManifestImpossible,
             what,
             "add that under etcd.extraArgs",
         )
     })?;
-    notes.push(format!(
-        "The old members ran with {flags}, so etcd.extraArgs gets that too."
-    ));
     Ok(notes)
 }
 

@@ -139,7 +139,9 @@ impl RebuildRequest {
         if self.lost.keeps_data() || self.lost.rebuilt_from().is_some() {
             return Ok(Vec::new());
         }
-        member_files::declare(&mut self.spec, &mut self.cluster_file.text, &self.backup)
+        let issues_certificates = self.issues_etcd_certificates();
+        let text = &mut self.cluster_file.text;
+        member_files::declare(&mut self.spec, text, &self.backup, issues_certificates)
     }
 
     /// Returns true if Kubernetes gets a CA that no node of the lost cluster trusts.
