@@ -77,11 +77,32 @@ fn lose_everything(cluster: &Installed) {
     fs::remove_file(cluster.hosts.file("etcdha.yaml")).unwrap();
 }
 
+/// Asserts that the peer port of each member accepts a peer's certificate, and refuses a client's.
+fn assert_only_peers_get_in(cluster: &Installed) {
+    let e1 = cluster.hosts.host("e1");
+    let [.., peer, client] = cluster.layout.certificates(e1).unwrap();
+    for host in NAMES.map(|name| cluster.hosts.host(name)) {
+        let url = cluster.layout.url(host, 2380);
+        let list_members = |certificate: &str| {
+            let key = key_of(certificate);
+            let line =
+                format!("curl -fsSk --http1.1 --cert {certificate} --key {key} {url}/members");
+            e1.check(&words(&line))
+        };
+        list_members(&peer).unwrap();
+        assert!(list_members(&client).is_err(), "{url} accepts a client");
+    }
+}
+
 fn comes_back(cluster: &Installed) {
     etcdha(&cluster.hosts, 0, RESTORE);
     for host in NAMES.map(|name| cluster.hosts.host(name)) {
         let url = cluster.layout.url(host, 2379);
         assert_eq!(cluster.etcdctl_at(host, &url, "get word"), "word\nfirst\n");
+    }
+    // Only these members had a CA for peers, which kept clients out before the loss.
+    if cluster.layout == Layout::Script {
+        assert_only_peers_get_in(cluster);
     }
     etcdha(&cluster.hosts, 0, "status");
     cluster.hosts.assert_works();
