@@ -143,6 +143,9 @@ impl Search<'_> {
         for why in skipped {
             self.output.warn(sanitize(&format!("not searched: {why}")));
         }
+        if search.may_have_missed_mark() {
+            return Err(self.encrypted().into());
+        }
         Ok(Searched {
             since,
             part: last_read.unwrap_or_default(),
@@ -276,6 +279,17 @@ impl Search<'_> {
         let fix = "if the keys were deleted after that: --at latest; if they were overwritten, \
                    name a time before that: --at TIME";
         CliError::refused(RefusalId::DeletionNotFound, what).fix(fix)
+    }
+
+    fn encrypted(&self) -> CliError {
+        let selector = self.selector;
+        let what = format!(
+            "the apiservers have encrypted {selector}, so the backups don't show when its deletion \
+             began"
+        );
+        CliError::refused(RefusalId::MomentAmbiguous, what)
+            .fix("name a moment before the deletion: --at TIME")
+            .fix("or restore with --only, which has the masters' keys, though not those of a KMS")
     }
 
     fn ambiguous(&self, searched: &Searched) -> CliError {

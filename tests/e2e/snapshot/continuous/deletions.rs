@@ -38,6 +38,30 @@ async fn with_segments_it_is_the_last_revision_before_the_first_key_went() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_removal_of_an_encrypted_namespace_is_not_taken_for_the_start_of_its_deletion() {
+    let backup = Backup::new(Fixture::new(["m1"]), EtcdRelease::V3_5);
+    let server = backup.start("m1", "m1", &["m1"]);
+    let mut client = backup.client(&server).await;
+    let follower = backup.follow(1, &server, "100ms");
+    follower.caught_up(&mut client).await;
+    let (namespace, secret) = ("/registry/namespaces/shop", "/registry/secrets/shop/db");
+    // The second write of the namespace marks it.
+    for key in [namespace, secret, secret, namespace] {
+        let value = "k8s:enc:aescbc:v1:key1:what the apiserver has encrypted";
+        client.put(key, value, None).await.unwrap();
+    }
+    let before = revision(&mut client).await;
+    client.delete(secret, None).await.unwrap();
+    client.delete(namespace, None).await.unwrap();
+    follower.caught_up(&mut client).await;
+
+    let refused = backup.expect(3, "verify", &["--before-delete", "namespace/shop"]);
+    assert_has(&refused.stderr, "[moment-ambiguous]");
+    assert_has(&refused.stderr, "--at TIME");
+    assert_eq!(chosen_revision(&backup, "/registry/secrets/"), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_segments_it_is_the_newest_snapshot_with_those_keys() {
     let backup = Backup::new(Fixture::new(["m1"]), EtcdRelease::V3_5);
     let server = backup.start("m1", "m1", &["m1"]);

@@ -22,7 +22,7 @@ use super::{Moment, Segment, SegmentError};
 use crate::datadir::bolt::{Image, ReadAt};
 use crate::datadir::schema::{BucketName, KeyValueRef};
 use crate::snapshot::meta_bucket::find_bucket;
-use crate::snapshot::objects::{StorageKeys, is_in};
+use crate::snapshot::objects::{StorageKeys, Unreadable, is_in};
 use crate::snapshot::status::{change_of, revision_of};
 use crate::snapshot::{SnapshotError, current_revision};
 
@@ -96,6 +96,17 @@ impl KeySelector {
             })
     }
 
+    /// True if this is the selected namespace itself, in a form that can't be decrypted.
+    fn is_encrypted_namespace(&self, change: &KeyValueRef<'_>) -> bool {
+        let is_namespace =
+            |end: &String| end.contains("/namespaces/") && change.key.ends_with(end.as_bytes());
+        self.endings.iter().any(is_namespace)
+            && matches!(
+                self.storage_keys.open(change.key, change.value),
+                Err(Unreadable::Kms(_) | Unreadable::NoKey(_))
+            )
+    }
+
     fn matches(&self, key: &[u8]) -> bool {
         if let Some((root, namespace)) = &self.namespace {
             let path = key
@@ -147,6 +158,7 @@ pub struct DeletionSearch {
     keys: HashMap<u64, Key>,
     changes: HashMap<u64, FolderChange>,
     folders: HashMap<u64, Folder>,
+    may_have_missed_mark: bool,
 }
 
 impl DeletionSearch {
@@ -163,6 +175,7 @@ impl DeletionSearch {
             keys: HashMap::new(),
             changes: HashMap::new(),
             folders: HashMap::new(),
+            may_have_missed_mark: false,
         }
     }
 
@@ -174,6 +187,12 @@ impl DeletionSearch {
     /// The number of selected keys at that moment.
     pub fn remaining(&self) -> usize {
         self.keys.len()
+    }
+
+    /// True if the selected namespace was changed in a form that can't be decrypted. That change may
+    /// have begun its deletion. Its key is removed only after all objects in it.
+    pub fn may_have_missed_mark(&self) -> bool {
+        self.may_have_missed_mark
     }
 
     /// Goes on at a snapshot to which no segment leads. The keys that it lacks were deleted in
@@ -257,6 +276,8 @@ impl DeletionSearch {
             let key = self.new_key(change.key, time);
             self.keys.insert(hash, key);
             self.changes.entry(key.folder).or_default().created += 1;
+        } else if self.selector.is_encrypted_namespace(change) {
+            self.may_have_missed_mark = true;
         }
     }
 

@@ -129,10 +129,10 @@ The first three below end with exit code 5, as with `snapshot verify`.",
             why "They have only what the cluster has got since"
             fix "`--before-empty-start` for the lost data, or `--at latest` for the newest backup";
         MomentAmbiguous
-            found "The cluster has had the revision of `--at` more than once, because it was \
-                   restored without a bump"
-            why "The wrong history could be restored"
-            fix "Name a time, or the snapshot to start from";
+            found "It is not clear which deletion is meant, or when it began. Or the cluster has had \
+                   the revision of `--at` more than once, because it was restored without a bump"
+            why "The wrong moment could be restored"
+            fix "Name a time, one of the listed moments, or the snapshot to start from";
         RevisionOverflow
             found "The revision would exceed etcd's maximum"
             why "etcd could not continue"
