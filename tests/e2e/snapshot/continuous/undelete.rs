@@ -8,6 +8,8 @@ use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions};
 use etcdha_testbed::{EtcdRelease, capture};
 
 use super::super::fixture::{Fixture, Server};
+use super::super::store::key;
+use super::super::store_server::StoreServer;
 use super::backup::{Backup, revision, write};
 use crate::guide::words;
 use crate::takeover::fixture::assert_has;
@@ -167,4 +169,43 @@ async fn keys_come_back_from_segments_and_from_snapshots_before_and_after_the_de
         "[digest-mismatch]",
     );
     assert!(keys(client).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_come_back_from_a_store_into_an_etcd_that_requires_a_user() {
+    let backup = &mut Backup::new(Fixture::new(["m1"]), EtcdRelease::V3_5);
+    let server = &backup.start("m1", "m1", &["m1"]);
+    let client = &mut backup.client(server).await;
+    client.role_add("root").await.unwrap();
+    // The test itself is known by the name in its certificate.
+    let certified = ["kube-etcd-healthcheck-client", "kube-apiserver-etcd-client"];
+    for user in ["root"].into_iter().chain(certified) {
+        client.user_add(user, "password", None).await.unwrap();
+        client.user_grant_role(user, "root").await.unwrap();
+    }
+    client.user_add("guest", "password", None).await.unwrap();
+    client.auth_enable().await.unwrap();
+    let store = StoreServer::start(&backup.fixture.dir);
+    let (identity, recipient) = key(&backup.fixture.dir, "operator");
+    backup.location = "s3://etcd/prod/".to_owned();
+    backup.variables = store.variables().into();
+    backup.variables.extend([
+        ("ETCDHA_RECIPIENT", recipient),
+        ("ETCDHA_IDENTITY", identity.display().to_string()),
+        ("ETCDHA_USER", "root:password".to_owned()),
+    ]);
+    let follower = backup.follow(1, server, "100ms");
+    follower.caught_up(client).await;
+    write(client, "precious", 5).await;
+    let expected = keys(client).await;
+    delete_all(client).await;
+    follower.caught_up(client).await;
+    compact(client).await;
+
+    let flags = "s3://etcd/prod/ --only /k/";
+    let denied = restore(backup, server, 3, &format!("{flags} --user guest:password"));
+    assert_has(&denied, "[user-needed]");
+    assert!(keys(client).await.is_empty());
+    restore(backup, server, 0, flags);
+    assert_eq!(keys(client).await, expected);
 }
