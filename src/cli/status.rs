@@ -3,6 +3,7 @@
 use clap::Args;
 use etcdha_inventory::{Access, Fact, Inventory};
 use etcdha_model::etcd::ClusterError;
+use etcdha_model::request::Query;
 use etcdha_model::{ClusterSpec, counted};
 use etcdha_pki::check::WARN_DAYS;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
@@ -18,6 +19,7 @@ use etcdha_workflow::run::Run;
 use serde::Serialize;
 
 use super::apiserver::{apiserver_tables, json_apiserver, json_lease};
+use super::args::EtcdArgs;
 use super::change::{ways_out, with_ways_out};
 use super::cluster_source::{ThisHost, file_or_this_host};
 use super::doctor::ExamineArgs;
@@ -278,18 +280,33 @@ fn examine(args: &StatusArgs, spec: &Cluster, session: &Session) -> Outcome<Over
     if found.overview.is_some() {
         return found.into_short_view().ok_or_else(etcd::not_asked);
     }
-    // If etcd was not even asked, this says why.
-    etcd::access(&args.examine.etcd, Some(&spec.for_inspection()))?;
-    let error = collected.etcd_error.ok_or_else(etcd::not_asked)?;
-    // Endpoints may name other members than the file's.
-    let is_explained = matches!(error, ClusterError::NoEndpointAnswers { .. })
-        && args.examine.etcd.endpoints.is_empty();
-    let shown = etcd::unanswered(&error);
-    Err(if is_explained {
+    let flags = &args.examine.etcd;
+    let (shown, hosts_may_explain) = match etcd::access(flags, Some(&spec.for_inspection())) {
+        // Hosts that have lost the CA are no mistake in the command line.
+        Err(error) if names_no_access(flags) && !found.causes_of_outage().is_empty() => {
+            let fix = format!("see {}", Query::Doctor);
+            (CliError::failed(error.reason()).fix(fix), true)
+        }
+        Err(error) => (error, false),
+        Ok(_) => {
+            let error = collected.etcd_error.ok_or_else(etcd::not_asked)?;
+            let is_outage = matches!(error, ClusterError::NoEndpointAnswers { .. });
+            // Endpoints may name other members than the file's.
+            (
+                etcd::unanswered(&error),
+                is_outage && flags.endpoints.is_empty(),
+            )
+        }
+    };
+    Err(if hosts_may_explain {
         with_causes(shown, &found, &collected.inventory)
     } else {
         shown
     })
+}
+
+fn names_no_access(flags: &EtcdArgs) -> bool {
+    flags.endpoints.is_empty() && flags.cacert.is_none() && flags.cert.is_none()
 }
 
 /// Without a cluster file, no host is known.

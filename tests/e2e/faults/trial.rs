@@ -92,15 +92,18 @@ fn is_named_first(cluster: &Cluster, cases: &[&Case]) -> Result<()> {
         output.status,
         output.stderr
     );
-    status_agrees(cluster, true)
+    status_agrees(cluster, cases)
 }
 
-/// Checks that `status` has the verdict of `doctor`. It exits with 1 if no member answers. The commands
-/// that show a part of the examination may find nothing where these two don't.
-fn status_agrees(cluster: &Cluster, is_broken: bool) -> Result<()> {
-    let output = cluster.etcdha(&["status"]);
+/// Checks that `status` has the verdict of `doctor`. It exits with 1 if no member answers, or if it
+/// names the fault that keeps it from asking one. The commands that show a part of the examination may
+/// find nothing where these two don't.
+fn status_agrees(cluster: &Cluster, faults: &[&Case]) -> Result<()> {
+    let (output, is_broken) = (cluster.etcdha(&["status"]), !faults.is_empty());
+    let mut names = faults.iter().flat_map(|case| &case.names);
     let is_outage = output.status.code() == Some(1)
-        && output.stderr.contains("no member of the cluster answers");
+        && (output.stderr.contains("no member of the cluster answers")
+            || names.any(|name| output.stderr.contains(name)));
     ensure!(
         output.status.code() == Some(if is_broken { 5 } else { 0 }) || (is_broken && is_outage),
         "status has {}: {}{}",
@@ -336,7 +339,7 @@ fn fix(cluster: &Cluster, cases: &[&Case], start: Instant) -> Result<Verdict> {
         cluster.hosts.works_within(NOTICE_TIME)?;
         ensure_masters_are_tainted(cluster)?;
         wait::until("status to agree", NOTICE_TIME, || {
-            status_agrees(cluster, false)
+            status_agrees(cluster, &[])
         })?;
         return Ok(Verdict::Repaired);
     }
