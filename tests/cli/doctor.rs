@@ -59,6 +59,15 @@ fn a_rejected_certificate_is_not_blamed_on_the_balancer() {
 }
 
 #[test]
+fn an_apiserver_that_answers_with_an_error_is_not_blamed_on_a_firewall() {
+    let rejected = r#""rejected": "/livez answers 401""#;
+    let unready = r#""unready": "/livez answers 500 (not ok: etcd)""#;
+    let found = examine(&inventory("ca-key-deleted").replace(rejected, unready));
+    assert!(found.contains("fix: the request has reached"), "{found}");
+    assert!(!found.contains("firewalls"), "{found}");
+}
+
+#[test]
 fn a_host_is_not_to_be_renamed_after_another_clusters_certificate() {
     let found = examine(&inventory("kubelet-certificate-of-another-cluster"));
     let first = found.split("\n\n").nth(1).unwrap();

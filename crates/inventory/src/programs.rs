@@ -159,6 +159,8 @@ pub enum RequestFailure {
     Unresolved,
     /// An apiserver has answered, and does not accept the node's certificate.
     Rejected(String),
+    /// A server has answered that it can't serve.
+    Unready(String),
     Failed(String),
 }
 

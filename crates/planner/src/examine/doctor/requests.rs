@@ -52,7 +52,7 @@ pub(super) fn failed_requests(inventory: &Inventory, spec: &ClusterSpec) -> Vec<
         let working = working_nodes(&results).filter(|_| owner.is_none());
         let is_reached = match why {
             RequestFailure::Unresolved => false,
-            RequestFailure::Rejected(_) => true,
+            RequestFailure::Rejected(_) | RequestFailure::Unready(_) => true,
             RequestFailure::Failed(why) => ConnectionError::of(why) == ConnectionError::OtherName,
         };
         let (why, action) = explain(why, &names, server, owner.is_some() || working.is_some());
@@ -113,6 +113,11 @@ fn explain(why: &RequestFailure, names: &str, server: &Endpoint, is_served: bool
                 Query::CheckCertificates
             );
             return (why.clone(), action.into());
+        }
+        RequestFailure::Unready(why) => {
+            let action = "the request has reached an apiserver that was not ready. Check again; if \
+                          this lasts, have the load balancer check /readyz";
+            return (why.clone(), Fix::action(action));
         }
         RequestFailure::Failed(why) => why,
     };

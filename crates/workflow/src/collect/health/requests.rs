@@ -132,8 +132,10 @@ fn classify(
     server: &Endpoint,
     NotReady { status, why }: NotReady,
 ) -> Result<RequestFailure, FileError> {
-    if status == Some(401) {
-        return Ok(RequestFailure::Rejected(why));
+    match status {
+        Some(401) => return Ok(RequestFailure::Rejected(why)),
+        Some(500..) => return Ok(RequestFailure::Unready(why)),
+        _ => {}
     }
     if let Host::Dns(name) = &server.host {
         let request = ProbeRequest {
