@@ -101,6 +101,8 @@ fn possible_causes(effect: FindingId) -> Vec<(FindingId, Link)> {
         ]
         .concat(),
         Id::WorkerNotReady | Id::ApiserverKubelet => same_subject(&[Id::NodeLeaseLapsed]),
+        // An apiserver stays in the Service only while it can write its lease.
+        Id::ApiserverService => always(Id::WriteFails),
         Id::ServiceFails => vec![(Id::KubeProxy, Link::IfCauseIsUrgent)],
         Id::EtcdQuorum => linked(Link::Always, &[Id::MemberDown, Id::MemberRejectsClient]),
         Id::EndpointNotRedundant => linked(Link::Always, &[Id::MemberDown, Id::ApiserverDown]),
@@ -416,6 +418,18 @@ mod tests {
         assert_eq!(
             outline(&findings),
             ["critical service-exits: endpoint-fails"]
+        );
+    }
+
+    #[test]
+    fn an_apiserver_that_can_not_write_is_not_in_the_service_for_that_reason() {
+        let findings = [
+            finding(Id::ApiserverService).with_danger(Danger::Warning),
+            finding(Id::WriteFails).on("m1"),
+        ];
+        assert_eq!(
+            outline(&findings),
+            ["warning write-fails: apiserver-service"]
         );
     }
 
