@@ -11,6 +11,7 @@ mod faults;
 mod first_run;
 mod fixture;
 mod inspect;
+mod lost_log;
 mod rejected;
 mod restore;
 mod rollback;

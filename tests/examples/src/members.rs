@@ -69,6 +69,7 @@ pub fn view(members: &[(u64, bool)]) -> ClusterView {
         members: members.iter().map(member).collect(),
         alarms: vec![],
         has_quorum: members.iter().filter(|(_, works)| *works).count() * 2 > members.len(),
+        ignores_writes: false,
         others: vec![],
     }
 }

@@ -169,6 +169,7 @@ mod tests {
             members,
             alarms: vec![],
             has_quorum: true,
+            ignores_writes: false,
             others: vec![],
         }
     }

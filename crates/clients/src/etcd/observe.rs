@@ -342,9 +342,18 @@ impl<'a> Observer<'a> {
         others.extend(same_id_clusters);
         members.sort_by_key(|member| (!member.info.has_started(), member.info.name.clone()));
         let has_quorum = listed.is_linearizable;
+        let mut ignores_writes = false;
         let alarms = if has_quorum {
-            let listed = self.alarms(cluster_id, &others).await;
-            listed.unwrap_or_else(|| Alarm::reported_by(&members))
+            let left = self.connections.left().max(ALARM_TIMEOUT);
+            let mut listed = self.alarms(cluster_id, &others, left).await;
+            // Unlike a read, this request goes through the log, as a write does. An election may
+            // lose it once.
+            let is_late = |it: &_| matches!(it, Some(Err(ClusterError::Timeout { .. })));
+            if is_late(&listed) && members.iter().all(MemberView::is_healthy) {
+                listed = self.alarms(cluster_id, &others, self.access.timeout).await;
+                ignores_writes = is_late(&listed);
+            }
+            (listed.and_then(Result::ok)).unwrap_or_else(|| Alarm::reported_by(&members))
         } else {
             // Listing alarms needs a quorum too.
             Vec::new()
@@ -354,6 +363,7 @@ impl<'a> Observer<'a> {
             members,
             alarms,
             has_quorum,
+            ignores_writes,
             others,
         })
     }
@@ -418,24 +428,21 @@ impl<'a> Observer<'a> {
         same_id_clusters.collect()
     }
 
-    async fn alarms(&self, cluster: ClusterId, others: &[OtherCluster]) -> Option<Vec<Alarm>> {
+    /// Returns `None` if no member can be asked.
+    async fn alarms(
+        &self,
+        cluster: ClusterId,
+        others: &[OtherCluster],
+        timeout: Duration,
+    ) -> Option<Result<Vec<Alarm>, ClusterError>> {
         let mut endpoints = self.access.endpoints.iter();
         let endpoint = endpoints.find(|url| {
             self.cluster_of.get(url) == Some(&cluster)
                 && !others.iter().any(|it| it.endpoints.contains(url))
         });
         let connection = self.connections.open(endpoint?).await.ok()?;
-        let left = self.connections.left().max(ALARM_TIMEOUT);
-        let alarms = connection
-            .with_timeout(left)
-            .alarms()
-            .await
-            .ok()?
-            .into_iter();
-        Some(
-            alarms
-                .map(|(member, kind)| Alarm { member, kind })
-                .collect(),
-        )
+        let listed = connection.with_timeout(timeout).alarms().await;
+        let alarm = |(member, kind)| Alarm { member, kind };
+        Some(listed.map(|alarms| alarms.into_iter().map(alarm).collect()))
     }
 }

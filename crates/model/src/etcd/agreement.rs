@@ -234,6 +234,7 @@ mod tests {
             members,
             alarms: Vec::new(),
             has_quorum: true,
+            ignores_writes: false,
             others: Vec::new(),
         }
     }

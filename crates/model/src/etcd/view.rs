@@ -24,6 +24,9 @@ pub struct ClusterView {
     pub alarms: Vec<Alarm>,
     /// True if a quorum has answered. On 3.4, a member list alone does not show that.
     pub has_quorum: bool,
+    /// True if all members answer reads, but a request that goes through their log gets no answer.
+    #[serde(default)]
+    pub ignores_writes: bool,
     /// Endpoints that belong to other clusters.
     pub others: Vec<OtherCluster>,
 }
@@ -344,6 +347,7 @@ pub(super) mod tests {
             ],
             alarms: vec![],
             has_quorum: true,
+            ignores_writes: false,
             others: vec![],
         };
         let urls: Vec<_> = view

@@ -1,7 +1,7 @@
 //! Finds what is wrong with the members, from what they answer. Pure.
 
-use etcdha_model::counted;
 use etcdha_model::etcd::{ClusterView, MemberView, NOSPACE};
+use etcdha_model::{advice, counted};
 use etcdha_pki::check::WARN_DAYS;
 
 use super::declared_members::OtherMembers;
@@ -9,7 +9,9 @@ use super::release_notes::downgrade_problem;
 use super::status::{ClusterStatus, MemberRole, MemberRow};
 use crate::findings::{Danger, Finding, FindingId};
 use crate::guards::health::ensure_no_alarm;
-use crate::request::{CertificateRequest, Existing, RemoveRequest};
+use crate::request::{
+    Backup, CertificateRequest, Existing, RemoveRequest, SnapshotRequest, WorkflowRequest,
+};
 use crate::{PromoteRequest, Request};
 
 /// How many entries a voter may lag behind the leader before that is reported. etcd keeps this many
@@ -41,6 +43,7 @@ pub(super) fn of_cluster(view: &ClusterView, status: &ClusterStatus) -> Vec<Find
     if view.leader().is_none() && !is_leader_unknown {
         problems.push(Finding::new(FindingId::NoLeader, "no leader"));
     }
+    problems.extend(view.ignores_writes.then(ignored_writes));
     let danger_of_outage = if status.has_serving_voter() {
         Danger::Warning
     } else {
@@ -84,6 +87,19 @@ pub(super) fn of_cluster(view: &ClusterView, status: &ClusterStatus) -> Vec<Find
         problems.push(Finding::new(FindingId::EvenVoters, message));
     }
     problems
+}
+
+/// A single member that has lost its log starts a new one. It then skips the entries of that, because its
+/// database says that it has applied so many already.
+fn ignored_writes() -> Finding {
+    let fix = advice!(
+        "look for a slow disk in etcd's log. If a single member has started without member/wal, run \
+         {}, then {}",
+        SnapshotRequest::Save("FILE".to_owned()),
+        WorkflowRequest::restore_over_running(Backup::in_file("FILE"))
+    );
+    let message = "etcd answers reads, but carries out no write";
+    Finding::new(FindingId::WritesIgnored, message).with_fix(fix)
 }
 
 fn outage(row: &MemberRow) -> Option<Finding> {

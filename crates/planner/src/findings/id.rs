@@ -123,6 +123,8 @@ finding_ids! {
     NoQuorum "no-quorum" Etcd Critical;
     /// The members have no leader.
     NoLeader "no-leader" Etcd Critical;
+    /// The members answer reads, but carry out no write.
+    WritesIgnored "writes-ignored" Etcd Critical;
     /// An alarm stops all writes.
     Alarm "alarm" Etcd Critical;
     /// A member has raised an alarm.

@@ -84,6 +84,7 @@ impl FindingId {
             | Self::SecondCluster
             | Self::DataDiffers
             | Self::Alarm
+            | Self::WritesIgnored
             | Self::MemberRemoved
             | Self::MemberNeverStarted => (Layer::Etcd, Damage),
             Self::MemberFault => (Layer::Etcd, Failure),

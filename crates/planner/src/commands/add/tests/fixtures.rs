@@ -87,6 +87,7 @@ pub(crate) fn facts(request: &Planning<AddRequest>) -> Facts {
             members: vec![member("m1", 11, false)],
             alarms: Vec::new(),
             has_quorum: true,
+            ignores_writes: false,
             others: vec![],
         },
         joining: etcdha_examples::empty_hosts(&request.spec, &names),
